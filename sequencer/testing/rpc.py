@@ -12,6 +12,9 @@ from sequencer.api.l1_urls import hide_secrets
 
 MAX_RESPONSE_BYTES = 64 << 20
 CALL_SECONDS = 3.0
+TOOL_NAME = "sequencer-testing"
+"""The user agent of these requests, by which the nodes of a devnet exempt them from `rpc_loss`."""
+_HEADERS = {"content-type": "application/json", "user-agent": TOOL_NAME}
 
 
 class CallError(OSError):
@@ -38,9 +41,7 @@ def send(
         with closing(connect(parts.netloc, timeout=max_seconds)) as connection:
             connection.connect()
             with suppress(ConnectionError):  # A server may answer and close before it has read the body.
-                connection.request(
-                    method, target, body.encode(), {"content-type": "application/json", **(headers or {})}
-                )
+                connection.request(method, target, body.encode(), {**_HEADERS, **(headers or {})})
             with connection.getresponse() as response:
                 while chunk := response.read1(1 << 16):
                     data += chunk

@@ -17,6 +17,7 @@ EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
     ("geth", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
     ("cosmos", "go build"): "It compiles wasmd for minutes, as .ci/release does.",
+    ("solidity-with-pytest", "npm install"): "It downloads the compiler, as .ci/run does.",
     ("deployment", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
     ("deployment", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
     ("kubernetes", "Install the chart"): _NEEDS_CLUSTER,

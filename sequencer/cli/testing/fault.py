@@ -93,6 +93,12 @@ def bandwidth(
 
 
 @app.command(context_settings=_NUMERIC)
+def rpc_loss(node: Node, fraction: Fraction, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Make a node run a fraction (0 to 1) of the calls without answering."""
+    _run("rpc_loss", ready_file, as_json, node=node, fraction=fraction)
+
+
+@app.command(context_settings=_NUMERIC)
 def clock_skew(
     node: Node,
     seconds: Annotated[float, Argument(metavar="SECONDS", help="The error of the clock. 0 removes it.")],

@@ -22,6 +22,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT
 from sequencer.testing.devnet.ready import Ready
+from sequencer.testing.devnet.tool_calls import open_tool_client
 from sequencer.testing.devnet.traffic.legs import Mark
 from sequencer.testing.invariants import Invariant, Sample
 
@@ -71,7 +72,7 @@ class Application:
         trio.run(self._run, stopped)
 
     async def _run(self, stopped: threading.Event) -> None:
-        async with Client(self._urls, self._genesis) as client, trio.open_nursery() as nursery:
+        async with open_tool_client(self._urls, self._genesis) as client, trio.open_nursery() as nursery:
             while not stopped.is_set():
                 if self._free_nonce_keys:
                     nursery.start_soon(self._send, client, self._free_nonce_keys.popleft())

@@ -26,6 +26,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT
 from sequencer.testing.devnet.ready import Ready
+from sequencer.testing.devnet.tool_calls import open_tool_client
 from sequencer.testing.rpc import call
 from sequencer.vm.registry import has_balances
 
@@ -68,7 +69,7 @@ class BridgeWorkload:
 
     async def _run(self, draining: threading.Event) -> None:
         assert self._genesis.l1 is not None
-        async with Client(self._urls, self._genesis) as client, L1Client(self._provider) as l1:
+        async with open_tool_client(self._urls, self._genesis) as client, L1Client(self._provider) as l1:
             bridge = Bridge(client, SettlementContract(l1, self._genesis.l1))
             for rollup in itertools.cycle(self.rollups):
                 for operation in (self._deposit, self._withdraw, self._force_withdrawal):

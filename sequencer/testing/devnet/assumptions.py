@@ -136,7 +136,7 @@ def _makes_faulty(fault: Fault, *, committee_size: int) -> bool:
         return abs(fault.seconds or 0) > MAX_TIMELY_SKEW_SECONDS
     if fault.kind == "bandwidth":
         return (fault.bytes_per_second or 0) < committee_size * MIN_TIMELY_BANDWIDTH_PER_VALIDATOR
-    return fault.kind != "partition"
+    return fault.kind not in ("partition", "rpc_loss")
 
 
 def _compute_link_delay(first: str, second: str, faults: Sequence[Fault]) -> float:

@@ -17,6 +17,7 @@ FaultKind: TypeAlias = Literal[
     "delay",
     "loss",
     "bandwidth",
+    "rpc_loss",
     "clock_skew",
     "cpu_cost",
     "disk_errors",
@@ -65,6 +66,8 @@ class NodeFaults(Struct, frozen=True):
     loss: float = 0.0
     bytes_per_second: int = 0
     """The limit for each direction. 0 means unlimited."""
+    rpc_loss: float = 0.0
+    """The fraction of its clients' calls that the node carries out, but does not answer."""
     clock_skew_seconds: float = 0.0
     cpu_cost_seconds: float = 0.0
     """The processor time for each unit of work, which `Devnet.cpu_cost` defines."""
@@ -93,7 +96,8 @@ def get_node_faults(
         unreachable_peer_ids=frozenset(peer_id for other in unreachable for peer_id in peer_ids[other]),
         delay_seconds=delays.get(None, 0.0),
         link_delay_seconds={peer_id: delays[other] for other in delays if other for peer_id in peer_ids[other]},
-        loss=sum(fault.fraction or 0 for fault in own),
+        loss=sum(fault.fraction or 0 for fault in own if fault.kind == "loss"),
+        rpc_loss=sum(fault.fraction or 0 for fault in own if fault.kind == "rpc_loss"),
         bytes_per_second=sum(fault.bytes_per_second or 0 for fault in own),
         clock_skew_seconds=sum(fault.seconds or 0 for fault in own),
         cpu_cost_seconds=sum(fault.milliseconds or 0 for fault in own if fault.kind == "cpu_cost") / 1000,

@@ -3,7 +3,7 @@
 A *step* is one call, such as `pause('val1')`, with its time. An *episode* is a series of steps that ends with `heal()`.
 
     targets      finds out which faults a devnet can have
-    schedule     draws episodes for it
+    schedule     draws `episodes` for it, among which are the long ones of `outages`
     fault_list   writes steps as text, and reads them back
     runner       is the one loop that performs steps
     workloads    calls a user's functions meanwhile

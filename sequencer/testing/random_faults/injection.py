@@ -10,10 +10,12 @@ from pathlib import Path
 from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.outcomes import watch_sdk
 from sequencer.testing.interrupts import is_failure
+from sequencer.testing.random_faults.episodes import list_steps
 from sequencer.testing.random_faults.fault_list import MAX_SECONDS, Step
 from sequencer.testing.random_faults.runner import FaultRunner
-from sequencer.testing.random_faults.schedule import MIN_SECONDS, draw_schedule, list_steps
+from sequencer.testing.random_faults.schedule import MIN_SECONDS, draw_schedule
 from sequencer.testing.random_faults.targets import FaultTargets
 from sequencer.testing.random_faults.workloads import Workloads
 
@@ -27,8 +29,9 @@ def inject_faults(
 ) -> None:
     """Call each workload over and over in a thread of its own, while random faults hit the devnet.
 
-    The faults come in episodes of a few seconds, each of which ends with `heal`. They are those that this devnet can
-    have, and in virtual time its seed determines them. On return the network serves again, and all calls have ended.
+    The faults come in episodes, each of which ends with `heal`. Most last a few seconds, but some go on until bundles
+    time out or expire. They are those that this devnet can have, and in virtual time its seed determines them. On
+    return the network serves again, and all calls have ended. The devnet's summary says which outcomes they have met.
 
     If the devnet's block then fails, it keeps the faults in `faults.txt`, and prints the commands that replay and
     shrink them. The file in `$SEQUENCER_FAULTS` takes the place of both drawn faults and `faults`.
@@ -38,7 +41,7 @@ def inject_faults(
         workloads: Functions without arguments that each do one piece of work, such as a payment. An exception in one
             ends the run, and is raised as it is. Pass none if your application runs in another process.
         seconds: How long the run lasts at least, unless a file of faults has an `end()`. It takes longer if the
-            network is slow to recover.
+            network is slow to recover, and in virtual time by up to ten minutes for each standstill of the chain.
         checker: The running `Checker` of the devnet, if it has one. The run ends at its first violation.
         faults: A file with the faults to inject in place of drawn ones, such as a shrunk `faults.txt`. A strict
             devnet fails at its end if one of the file's lists was never injected.
@@ -60,6 +63,17 @@ def inject_faults(
         lambda: _draw_steps(devnet, seconds, has_checker=checker is not None),
         None if faults is None else Path(faults),
     )
+    if devnet.met_outcomes is None:
+        devnet.met_outcomes = set()
+    with watch_sdk(devnet.met_outcomes):
+        _run(runner, threads, steps, seconds)
+    devnet.exercised.append(f"episodes of faults: {runner.begun_episodes}")
+    if workloads:
+        calls = ", ".join(f"{count} {name}" for name, count in threads.calls.items())
+        devnet.exercised.append(f"calls of workloads: {calls}")
+
+
+def _run(runner: FaultRunner, threads: Workloads, steps: list[Step], seconds: float) -> None:
     threads.start()
     try:
         runner.run(steps, seconds)
@@ -76,10 +90,6 @@ def inject_faults(
         threads.finish()
     if threads.error is not None:
         raise threads.error
-    devnet.exercised.append(f"episodes of faults: {runner.begun_episodes}")
-    if workloads:
-        calls = ", ".join(f"{count} {name}" for name, count in threads.calls.items())
-        devnet.exercised.append(f"calls of workloads: {calls}")
 
 
 def _check_arguments(devnet: object, seconds: object, checker: object) -> None:

@@ -2,9 +2,12 @@
 
 A schedule is a series of episodes. Each has one fault that stops or separates nodes or makes one validator Byzantine,
 and every second one adds a fault that degrades a link or a clock. The devnet is healed after each episode, so at most
-one validator is Byzantine at a time. Kinds are drawn without replacement. A longer schedule begins with the shorter one
-of the same seed. With an L1, every third episode also has a fault of its provider. Only those faults are drawn that the
-network can have.
+one validator is Byzantine at a time. Kinds are drawn without replacement. With an L1, every third episode also has a
+fault of its provider. Only those faults are drawn that the network can have.
+
+In half of the episodes, all nodes also lose some of their answers to clients. The long episodes of `outages` come
+between the ordinary ones wherever they fit. Apart from those, a longer schedule begins with the faults of a shorter one
+of the same seed.
 
 If the committee may change, the other episodes begin with one of `CHANGES`, which takes effect during later faults. A
 committee always has as many validators with a full stake (K1d) as the genesis and never a larger stake, so it tolerates
@@ -12,7 +15,7 @@ as many Byzantine ones.
 
 With a checker in virtual time, one episode in four also makes a node slow, and offers more bundles than it can process.
 
-With an archive node, `CHANGES_WITH_PROCEDURES` takes the place of `CHANGES`, and five minutes contain every kind of
+With an archive node, `CHANGES_WITH_PROCEDURES` takes the place of `CHANGES`, and nine minutes contain every kind of
 fault.
 
 With upgrades, the first episode and every fourth after it instead upgrade the network, and kill nodes at one of the
@@ -22,11 +25,12 @@ upgrade's stages.
 import itertools
 import random
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from sequencer.testing.devnet.upgrades import STAGES
-from sequencer.testing.random_faults.fault_list import HEAL, Call, Step
+from sequencer.testing.random_faults.episodes import Episode, ScheduledFault
+from sequencer.testing.random_faults.fault_list import Call
+from sequencer.testing.random_faults.outages import draw_outage, draw_turns
 from sequencer.testing.random_faults.targets import FaultTargets
 
 EPOCH_SECONDS = 10
@@ -68,6 +72,8 @@ TOTAL_RESTARTS = ("kill_all", "power_cut_all")
 LEAD_SECONDS = 2.0
 """The executors pause this long before all validators stop, so that these restart with bundles that await verdicts."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
+RPC_LOSSES = (0.2, 0.5)
+"""The fractions of `rpc_loss`. An episode is short, so a smaller one would rarely hit the call that pays."""
 BACKPRESSURE = "stall_writes_and_resume"
 """A further degradation in a schedule with procedures. A replica that waits for its disk lets its queues fill."""
 OVERLOADS = {"slow_validator": 5, "slow_executor": 20}
@@ -125,43 +131,6 @@ SHORT_REST_SECONDS = (4.4, 5.0)
 """The rest in a schedule with procedures, whose network recovers equally fast on every machine."""
 
 
-@dataclass(frozen=True, slots=True)
-class ScheduledFault:
-    """A fault and the calls that inject it."""
-
-    kind: str
-    steps: tuple[Call, ...]
-    undo_steps: tuple[Call, ...] = ()
-    """The calls that come just before the episode's `heal`."""
-    lead_seconds: float = 0.0
-    """The time between its steps and those of the episode's next fault."""
-
-    def __str__(self) -> str:
-        return "; ".join(map(str, self.steps))
-
-
-@dataclass(frozen=True, slots=True)
-class Episode:
-    """Faults that begin `start` seconds into the run, and are healed after `seconds`."""
-
-    start: float
-    seconds: float
-    faults: tuple[ScheduledFault, ...]
-
-
-def list_steps(episodes: Sequence[Episode]) -> list[Step]:
-    """Return the calls of a schedule with their times, as a `FaultRunner` takes them."""
-    steps = []
-    for episode in episodes:
-        seconds = episode.start
-        for fault in episode.faults:
-            steps += [Step(seconds, call, kind="" if index else fault.kind) for index, call in enumerate(fault.steps)]
-            seconds = round(seconds + fault.lead_seconds, 1)
-        endings = [*(call for fault in episode.faults for call in fault.undo_steps), Call(HEAL)]
-        steps += [Step(round(seconds + episode.seconds, 1), call) for call in endings]
-    return steps
-
-
 def _is_possible(network: FaultTargets, kind: str) -> bool:
     """Return whether a network has the nodes for a kind of fault, and promises to survive it."""
     validators = len(network.validators)
@@ -187,7 +156,7 @@ def _is_possible(network: FaultTargets, kind: str) -> bool:
 
 
 def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> list[Episode]:
-    """Return the episodes that end within `seconds`, which only an upgrade may exceed.
+    """Return the episodes that end within `seconds`, which only upgrades and standstills in virtual time may exceed.
 
     There are about ten faults per minute.
     """
@@ -207,10 +176,21 @@ def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> lis
     retired = list[str]()
     stages = _draw_kinds(generator, STAGES)
     upgrade_kills = _draw_kinds(generator, list(filter(is_possible, UPGRADE_KILLS)))
-    while True:
-        if network.has_upgrades and len(episodes) % UPGRADE_PERIOD == 0:
+    outage_generator = random.Random(f"{seed} outages")
+    outage_turns = draw_turns(random.Random(f"{seed} turns"))
+    loss_generator = random.Random(f"{seed} losses")
+    for index in itertools.count():
+        outage_kind = next(outage_turns)
+        outage = draw_outage(outage_generator, outage_kind, network, staked, retired) if outage_kind else None
+        if outage is not None and start + outage.cost_seconds <= seconds:
+            losses = _draw_rpc_loss(loss_generator, network, staked) if outage_kind == "rollup_outage" else ()
+            episodes.append(Episode(start, outage.seconds, (*losses, *outage.faults)))
+            length = outage.seconds + sum(fault.lead_seconds for fault in outage.faults)
+            seconds += length - outage.cost_seconds
+            start = round(start + length + outage_generator.uniform(*rest_seconds), 1)
+        if network.has_upgrades and index % UPGRADE_PERIOD == 0:
             if start + max(FAULT_SECONDS) > seconds:
-                return episodes
+                break
             kill = _draw_fault(generator, next(upgrade_kills), network, staked, retired)
             dispensable = staked if network.tolerates_a_fault else []
             episode = _draw_upgrade(generator, start, next(stages), kill, dispensable)
@@ -219,7 +199,7 @@ def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> lis
             continue
         # The disruption comes last, because it may stop a node that the others need.
         kinds = []
-        if len(episodes) % 2 == 0:
+        if index % 2 == 0:
             kinds.append(next(degradations))
         elif network.has_changes:
             kinds.append(next(changes))
@@ -231,21 +211,33 @@ def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> lis
         else:
             duration = round(generator.uniform(*FAULT_SECONDS), 1)
         if start + procedure_seconds + duration > seconds:
-            return episodes
-        if network.has_procedures and len(episodes) % STOP_PERIOD == 0:
+            break
+        if network.has_procedures and index % STOP_PERIOD == 0:
             kinds.insert(0, "stop_and_start")
-        if network.has_l1 and len(episodes) % 3 == 0:
+        if network.has_l1 and index % 3 == 0:
             kinds.append(next(provider_faults))
         if "long_outage" not in kinds and not procedure_seconds:
             kinds.append(next(disruptions))
+        losses = _draw_rpc_loss(loss_generator, network, staked)
         faults = tuple(_draw_fault(generator, kind, network, staked, retired) for kind in kinds)
         if kinds[-1] in TOTAL_RESTARTS and network.executors:
             pauses = tuple(Call("pause", (executor,)) for executor in network.executors)
             faults = (*faults[:-1], ScheduledFault("pause_executor", pauses, lead_seconds=LEAD_SECONDS), faults[-1])
-        if overloads and len(episodes) % OVERLOAD_PERIOD == 2:
+        if overloads and index % OVERLOAD_PERIOD == 2:
             faults = (_draw_overload(overload_generator, next(overload_kinds), network, staked), *faults)
-        episodes.append(Episode(start, duration, faults))
+        episodes.append(Episode(start, duration, (*losses, *faults)))
         start = round(start + procedure_seconds + duration + generator.uniform(*rest_seconds), 1)
+    return episodes
+
+
+def _draw_rpc_loss(
+    generator: random.Random, network: FaultTargets, validators: Sequence[str]
+) -> tuple[ScheduledFault, ...]:
+    """Draw no fault, or lost answers on all nodes, because the application may use any single one of them."""
+    fraction = generator.choice(RPC_LOSSES)
+    nodes = [node for node in (*validators, *network.executors, *network.full_nodes) if node not in network.programs]
+    steps = tuple(Call("rpc_loss", (node, fraction)) for node in nodes)
+    return (ScheduledFault("rpc_loss", steps),) if generator.choice((True, False)) else ()
 
 
 def _draw_upgrade(

@@ -1,8 +1,10 @@
 """Describe a devnet in the terms that decide which faults can be drawn for it."""
 
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Self
 
+from sequencer.api.genesis_file import read_genesis
 from sequencer.node.home.home import read_home
 from sequencer.protocol.chain.kinds import CLIENT_VM, GETH_VM
 from sequencer.testing.devnet.api import Devnet
@@ -17,6 +19,9 @@ class FaultTargets:
 
     validators: tuple[str, ...]
     executors: tuple[str, ...] = ()
+    executors_by_rollup: tuple[tuple[str, ...], ...] = ()
+    timeout_seconds: float = 0.0
+    """The time after which every bundle is decided, even if its rollup does not answer."""
     full_nodes: tuple[str, ...] = ()
     client_owners: tuple[str, ...] = ()
     """The executors that start an execution client, and start it again after a crash."""
@@ -44,9 +49,12 @@ class FaultTargets:
         clients = {rollup["name"] for rollup in devnet.ready["rollups"] if rollup["vm"] in (GETH_VM, CLIENT_VM)}
         executors = {name: configs[name].executor for name in devnet.executors}
         has_liars = any(config.devnet.behaviours for config in configs.values())
+        genesis = read_genesis(Path(devnet.ready["genesis"]))
         return cls(
             validators=tuple(devnet.validators),
             executors=tuple(executors),
+            executors_by_rollup=tuple(map(tuple, devnet.list_executors_by_rollup().values())),
+            timeout_seconds=genesis.deadline_rules.max_wait_ticks * genesis.parameters.idle_ms / 1_000,
             full_nodes=tuple(devnet.full_nodes),
             client_owners=tuple(
                 name for name, settings in executors.items() if settings.rollup in clients and not settings.rpc_url

@@ -40,7 +40,7 @@ def test_fault_script_passes(
     script: Path, time: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("SEQUENCER_TIME", time)
-    monkeypatch.setenv("SEQUENCER_SEED", "1")
+    monkeypatch.setenv("SEQUENCER_SEED", "1" if time == "virtual" else "")
     runpy.run_path(str(script), run_name="__main__")
     summary = capsys.readouterr().err
     assert f"Exercised: {time}" in summary
@@ -57,6 +57,13 @@ def test_directed_attack_of_the_guide_holds_and_drops_messages(capsys: pytest.Ca
     (source,) = read_blocks("fault-injection", "Hold or drop chosen messages", "python")
     exec(source, {})
     assert "faults: 1 drop, 1 hold" in capsys.readouterr().err
+
+
+@pytest.mark.guide("fault-injection", "Wipe or restore a disk")
+def test_script_of_the_guide_restores_an_executor_and_wipes_a_validator(terminal):
+    (source,) = read_blocks("fault-injection", "Wipe or restore a disk", "python")
+    Path("lost_disk.py").write_text(source)
+    terminal.follow()
 
 
 SCRIPT_WITH_ALL_FAULTS = """

@@ -212,8 +212,8 @@ def test_pytest_plugin_loads_nothing_else() -> None:
         "sequencer.testing",
         "sequencer.testing.devnet",
         "sequencer.testing.devnet.pytest_plugin",
-        "sequencer.testing.devnet.pytest_session",
         "sequencer.testing.devnet.pytest_summary",
+        "sequencer.testing.devnet.variables",
     }
 
 

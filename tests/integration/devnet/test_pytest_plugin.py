@@ -135,3 +135,56 @@ def test_devnets_of_failed_seeds_are_freed(tmp_path, run):
 def test_variable_that_is_invalid_or_has_no_effect_fails_the_session(tmp_path, run, variable, code, problem):
     (tmp_path / "test_plain.py").write_text("def test_plain():\n    pass\n")
     assert problem in run(f"{variable} PYTEST", code=code)
+
+
+PARAMETERS = """
+import os
+import pytest
+from sequencer.testing import Devnet, inject_faults
+
+pytestmark = pytest.mark.devnet(validators=1, rollups="alpha")
+REAL = pytest.mark.devnet(validators=1, rollups="alpha", time="real")
+
+@pytest.mark.devnet(validators=1, rollups="alpha", time="virtual")
+@pytest.mark.parametrize("kind", [pytest.param("real", marks=REAL)])
+def test_real(devnet, kind):
+    assert devnet.seed is None
+
+def test_own_devnet():
+    with Devnet(1, "alpha", time="virtual", seed=1):
+        pass
+
+def test_crash(devnet):
+    if devnet.seed == 2:
+        os._exit(1)
+    inject_faults(devnet, seconds=9)
+"""
+
+
+def test_seeds_follow_the_marker_of_a_parameter_refuse_an_own_devnet_and_count_a_dead_worker(tmp_path, run):
+    (tmp_path / "test_seeds.py").write_text(PARAMETERS)
+    output = run("SEQUENCER_SEEDS=1-2 PYTEST -n1 -rA", code=1)
+    assert len(re.findall(r"PASSED test_seeds.py::test_real", output)) == 1
+    assert re.search(r"DevnetError: SEQUENCER_SEEDS: .* SEQUENCER_SEED\n", output)
+    assert "test_seeds.py::test_crash fails with a crash on 1 seed:" in output
+    assert re.search(r"test_crash on all seeds together:\n +Not checked: .*TIMEOUT:NAME", output)
+    assert "\n1 of 2 seeds passed.\n" in output
+
+
+ASYNC_TEST = """
+import pytest
+
+@pytest.fixture
+def anyio_backend():
+    return "trio"
+
+@pytest.mark.devnet(validators=1, rollups="alpha", time="virtual", seed=1)
+async def test_it(devnet):
+    pass
+"""
+
+
+@pytest.mark.parametrize("options", ["-o trio_mode=true", "-o anyio_mode=auto -p no:trio"])
+def test_async_test_with_a_foreign_event_loop_fails_at_once_with_the_remedy(tmp_path, run, options):
+    (tmp_path / "test_async.py").write_text(ASYNC_TEST)
+    assert re.search(r"DevnetError: time: .*trio\.run", run(f"PYTEST {options}", code=1))

@@ -128,6 +128,14 @@ class DevnetFaults(DevnetReports):
         """Limit the total rate at which a node sends to its peers, and separately that at which it receives."""
         self.control("fault_bandwidth", node=node, bytes_per_second=bytes_per_second)
 
+    def rpc_loss(self, node: str, fraction: float) -> None:
+        """Make a node carry out a fraction of its clients' calls, but close their connections without answering.
+
+        A WebSocket is closed in place of that fraction of its messages. The calls of `Devnet` and `Checker` are exempt,
+        whereas those of `client()` are not.
+        """
+        self.control("fault_rpc_loss", node=node, fraction=fraction)
+
     def clock_skew(self, node: str, seconds: float) -> None:
         """Set a node's wall clock ahead, or behind if `seconds` is negative. Timers are unaffected."""
         self.control("fault_clock_skew", node=node, seconds=seconds)

@@ -22,6 +22,7 @@ from sequencer.testing.devnet.node_output import (
     SafetyFailure,
     find_safety_failure,
 )
+from sequencer.testing.devnet.outcomes import summarize_outcomes
 from sequencer.testing.devnet.replay import Failure, Origin, SavedFaults
 from sequencer.testing.interrupts import is_failure
 from sequencer.testing.reports.model import Diagnosis, Finding, NodeHistory, Report
@@ -47,6 +48,8 @@ class DevnetReports(DevnetQueries):
         self.checker_addresses: set[str] = set()
         # The faults of `inject_faults` or `sequencer chaos`, which a failure writes to a file.
         self.saved_faults: SavedFaults | None = None
+        # The outcomes that the application's calls are known to have met, or None unless `inject_faults` has run.
+        self.met_outcomes: set[str] | None = None
         self._kept: Path | None = None
         self._advised_command: str | None = None
         self._has_failed = False
@@ -62,6 +65,12 @@ class DevnetReports(DevnetQueries):
     @replay_command.setter
     def replay_command(self, command: str) -> None:
         self._origin.command = command
+
+    def _read_activity(self) -> dict[str, list[str]]:
+        activity = super()._read_activity()
+        if self.met_outcomes is not None:
+            self.met_outcomes.update(activity["outcomes"])
+        return activity
 
     def has_evidence(self, error: BaseException) -> bool:
         """Return whether a failure gets a directory. An attached devnet has its own files, except for its faults."""
@@ -116,6 +125,8 @@ class DevnetReports(DevnetQueries):
         report.notes.append(f"The logs and the stores are in {self.directory if self._is_attached else self._kept}")
         with suppress(OSError, KeyError, DevnetError):
             report.notes += self._read_activity()["crashes"]  # The failure may only be a consequence.
+        if self.met_outcomes is not None:
+            report.notes += summarize_outcomes(self.met_outcomes)
         if self._ready is not None:
             self._add_bundles(report)
             if not self._is_attached:

@@ -69,7 +69,7 @@ class FaultController:
     def _check_user_nodes(self, fault: Fault) -> None:
         """Refuse a fault that would need the help of a user's program."""
         for node in sorted(set(fault.nodes).intersection(self._user_nodes)):
-            if fault.kind in ("clock_skew", "disk_errors", "stall_writes"):
+            if fault.kind in ("clock_skew", "disk_errors", "stall_writes", "rpc_loss"):
                 raise DevnetError(f"node: {node} runs your command, so only process and link faults apply", "usage")
             if fault.groups:
                 affected = fault.list_unreachable(node)

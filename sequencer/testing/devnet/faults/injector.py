@@ -8,6 +8,7 @@ import ctypes
 import errno
 import fcntl
 import os
+import random
 import signal
 import sys
 import time
@@ -20,6 +21,7 @@ from p2p.network import Network, NetworkConfig
 from sequencer.node.hooks import make_libp2p_network
 from sequencer.node.store.disk import Durability
 from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.faults.answers import AnswerFilter
 from sequencer.testing.devnet.faults.links import Interface
 
 STDIN = 0
@@ -34,14 +36,17 @@ def continue_when_orphaned() -> None:
 
 
 class FaultInjector:
-    """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
+    """Provides a devnet node's network, RPC filter, disk and clock. Creating it waits for the first settings."""
 
-    def __init__(self, durability: Durability, acknowledge: Callable[[], None]) -> None:
+    def __init__(
+        self, durability: Durability, acknowledge: Callable[[], None], on_outcome: Callable[[str], None]
+    ) -> None:
         self._durability = durability
         self._acknowledge = acknowledge
         continue_when_orphaned()
         with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
             self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))
+        self.wrap_rpc = AnswerFilter(lambda: self._interface.faults.rpc_loss, on_outcome, random.Random()).wrap
         self._partial_line = b""
         # Like a wrong system clock, the skew must reach every reader in the process, including libp2p.
         self._read_system_time_ns = time.time_ns

@@ -91,6 +91,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_partition": (_Partition, controller.partition),
         "fault_delay": (_Delay, degrade("delay")),
         "fault_loss": (_Loss, degrade("loss")),
+        "fault_rpc_loss": (_Loss, degrade("rpc_loss")),
         "fault_bandwidth": (_Bandwidth, degrade("bandwidth")),
         "fault_clock_skew": (_ClockSkew, degrade("clock_skew")),
         "fault_cpu_cost": (_CpuCost, degrade("cpu_cost")),

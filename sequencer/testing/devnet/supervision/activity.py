@@ -19,6 +19,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.testing.devnet.process import NodeHandle, read_log_tail
 from sequencer.testing.devnet.supervision.blocks import BlockSummary
+from sequencer.testing.devnet.tool_calls import mark_url
 from sequencer.testing.rpc import CALL_SECONDS
 
 CRASH_LOG_LINES = 25
@@ -40,6 +41,8 @@ class Activity:
     """The executors on which a fault explains a failed call to the execution client."""
     _actions: set[tuple[str, str]] = field(default_factory=set)
     """The behaviours that have acted, each after the name of its node."""
+    _outcomes: set[str] = field(default_factory=set)
+    """The outcomes that the application's calls have met."""
     _voters: set[str] = field(default_factory=set)
     """Validators from which the first node has had a vote."""
     _legs: Counter[str] = field(default_factory=Counter)
@@ -62,6 +65,9 @@ class Activity:
 
     def on_action(self, node: str, behaviour: str) -> None:
         self._actions.add((node, behaviour))
+
+    def on_outcome(self, outcome: str) -> None:
+        self._outcomes.add(outcome)
 
     def on_block(self, summary: BlockSummary) -> None:
         self._blocks += 1
@@ -91,7 +97,7 @@ class Activity:
 
     async def _read_voters(self) -> None:
         with suppress(SequencerError), trio.move_on_after(CALL_SECONDS):
-            async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
+            async with aclosing(Endpoint(mark_url(self.children[0].rpc))) as endpoint:
                 views = await endpoint.call("seq_votes", {})
                 committee = await endpoint.call("seq_validators", {})
             for view in views:
@@ -103,7 +109,7 @@ class Activity:
         """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`.
 
         `plugins` has the names of the VM plug-ins in the genesis, and `unused_rollups` those of the rollups with a
-        plug-in or a client that got no transaction.
+        plug-in or a client that got no transaction. `outcomes` has those that the application's calls have met.
         """
         if self._list_silent_programs():
             await self._read_voters()
@@ -125,6 +131,7 @@ class Activity:
             ],
             "missed_power_cuts": [f"a power_cut of {name} whose sync never came" for name in spared],
             "crashes": [*self._crashes.values(), *self._list_vm_errors()[:1]],
+            "outcomes": sorted(self._outcomes),
             "unused": list(self._list_unused()),
             "unused_rollups": list(self._list_unused_rollups()),
             "plugins": [rollup.vm for rollup in self.homes[0].genesis.rollups if rollup.plugin is not None],

@@ -94,6 +94,8 @@ def _make_sentence(fault: Fault, targets: Sequence[str], node_count: int) -> str
             return f"Traffic from {names}{receiver} is delayed by {fault.milliseconds:,g} ms."
         case "loss":
             return f"{share} of the traffic from {names} is lost."
+        case "rpc_loss":
+            return f"{share} of the answers from {names} to clients are lost."
         case "bandwidth":
             return f"The bandwidth of {names} is limited to {fault.bytes_per_second:,} bytes/s."
         case "clock_skew":

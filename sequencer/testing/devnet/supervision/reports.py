@@ -12,6 +12,7 @@ from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.devnet.supervision.blocks import BlockSummary, summarize_block
 from sequencer.testing.devnet.supervision.console import format_console
+from sequencer.testing.devnet.supervision.transactions import describe_transactions
 
 MAX_UNWRITTEN_BYTES = 16 << 20
 """The limit on unwritten reports.
@@ -30,13 +31,27 @@ class CallReport(msgspec.Struct, frozen=True, tag=True):
     lines: tuple[str, ...]
 
 
+class ExecutionReport(msgspec.Struct, frozen=True, tag=True):
+    """The transactions of an EVM rollup on executors at one height, with their output to `console.log`."""
+
+    rollup: str
+    height: int
+    lines: tuple[str, ...]
+
+
 class ActionReport(msgspec.Struct, frozen=True, tag=True):
     """A Byzantine behaviour of the node has acted for the first time."""
 
     behaviour: str
 
 
-Report: TypeAlias = BlockSummary | CallReport | ActionReport
+class OutcomeReport(msgspec.Struct, frozen=True, tag=True):
+    """A call of the application has met one of `outcomes.OUTCOMES` at this node for the first time."""
+
+    outcome: str
+
+
+Report: TypeAlias = BlockSummary | CallReport | ExecutionReport | ActionReport | OutcomeReport
 REPORT_DECODER: msgspec.json.Decoder[Report] = msgspec.json.Decoder(Report)
 
 
@@ -45,12 +60,18 @@ class ReportSender(ABC):
 
     def on_block(self, genesis: Genesis, block: ExecutedBlock) -> None:
         self.send(summarize_block(genesis, block))
+        if genesis.is_development and (lines := tuple(describe_transactions(genesis, block, is_external=True))):
+            (rollup,) = {genesis.get_rollup(sealed.rollup).name for sealed in block.evm_blocks if sealed.is_external}
+            self.send(ExecutionReport(rollup, block.header.height, lines))
 
     def on_console(self, genesis: Genesis, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
         self.send(CallReport(rollup.name, method, tuple(format_console(genesis, rollup.chain_id, output))))
 
     def on_action(self, behaviour: str) -> None:
         self.send(ActionReport(behaviour))
+
+    def on_outcome(self, outcome: str) -> None:
+        self.send(OutcomeReport(outcome))
 
     def send(self, report: Report) -> None:
         self.send_line(msgspec.json.encode(report) + b"\n")

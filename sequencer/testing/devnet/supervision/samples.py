@@ -18,6 +18,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.evm import EvmClient, SignedItem
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT, SAMPLE_KEY
+from sequencer.testing.devnet.tool_calls import open_tool_client
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, TrafficItem, TrafficPayer, TrafficSigner
 
@@ -80,7 +81,7 @@ class SampleSender:
             LocalError: The network has no suitable rollup, or too many samples are open.
             ClientError: The nodes at `urls` are unreachable or refuse the bundle.
         """
-        async with Client(urls) as client:
+        async with open_tool_client(urls) as client:
             async with self._lock:
                 item, transactions = signed = await self._submit(client, should_commit)
             self._open[item.id] = signed

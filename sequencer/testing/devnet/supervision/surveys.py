@@ -17,6 +17,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError
 from sequencer.testing.devnet.process import NodeHandle
+from sequencer.testing.devnet.tool_calls import mark_url
 
 NODE_TIMEOUT_SECONDS = 5.0
 
@@ -60,7 +61,7 @@ async def _ask_all[T](nodes: Sequence[NodeHandle], ask: Callable[[Endpoint], Awa
 
     async def ask_one(node: NodeHandle) -> None:
         with suppress(SequencerError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
-            async with Endpoint(node.rpc) as endpoint:
+            async with Endpoint(mark_url(node.rpc)) as endpoint:
                 answers[node.name] = await ask(endpoint)
 
     async with trio.open_nursery() as nursery:

@@ -1,6 +1,8 @@
 """Tests of the fault schedule of `sequencer chaos`."""
 
 import itertools
+from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -10,7 +12,9 @@ from sequencer.node.genesis.rollups import EVM_ROLLUPS
 from sequencer.testing.chaos import runner
 from sequencer.testing.chaos.runner import ChaosNetwork
 from sequencer.testing.devnet.upgrades import STAGES
+from sequencer.testing.random_faults.episodes import ScheduledFault, list_steps
 from sequencer.testing.random_faults.fault_list import format_steps, read_lists
+from sequencer.testing.random_faults.outages import OUTAGES
 from sequencer.testing.random_faults.runner import DEVNET_VERBS
 from sequencer.testing.random_faults.schedule import (
     BACKPRESSURE,
@@ -19,14 +23,13 @@ from sequencer.testing.random_faults.schedule import (
     CHANGES_WITH_PROCEDURES,
     DEGRADATIONS,
     DISRUPTIONS,
+    LEAD_SECONDS,
     OVERLOADS,
     PROCEDURES,
     PROVIDER_FAULTS,
     UPGRADE_KILLS,
     VIRTUAL_DISRUPTIONS,
-    ScheduledFault,
     draw_schedule,
-    list_steps,
 )
 from sequencer.testing.random_faults.targets import FaultTargets
 from tests.support.chaos import describe_chaos
@@ -35,6 +38,14 @@ ROLLUPS = "alpha,g:geth:executors=3,o:evm:executors=1:security=optimistic"
 ROLLUPS_WITH_EVM = f"{CHAOS_ROLLUPS},{EVM_ROLLUPS}"
 NETWORK = describe_chaos(4, ROLLUPS)
 WITH_L1 = describe_chaos(4, ROLLUPS, has_l1=True)
+CHAOS_FAULTS = {*DISRUPTIONS, *DEGRADATIONS, "rpc_loss", "rollup_outage", "quorum_outage"}
+SHOP = FaultTargets(
+    validators=("val0", "val1", "val2", "val3"),
+    executors=("g-0", "g-1", "g-2"),
+    executors_by_rollup=(("g-0", "g-1", "g-2"),),
+    timeout_seconds=30,
+    is_virtual=True,
+)
 
 
 def test_schedule_depends_only_on_the_seed() -> None:
@@ -42,24 +53,50 @@ def test_schedule_depends_only_on_the_seed() -> None:
     assert draw_schedule(1, 900, NETWORK) not in (draw_schedule(2, 900, NETWORK), draw_schedule(-1, 900, NETWORK))
 
 
-def test_longer_schedule_begins_with_the_shorter_one() -> None:
-    short = draw_schedule(1, 120, NETWORK)
-    assert draw_schedule(1, 900, NETWORK)[: len(short)] == short
+def test_longer_schedule_begins_with_the_ordinary_faults_of_the_shorter_one() -> None:
+    def list_ordinary(seconds):
+        last_faults = (episode.faults[-1] for episode in draw_schedule(1, seconds, NETWORK))
+        return [fault for fault in last_faults if fault.kind not in OUTAGES]
+
+    short = list_ordinary(120)
+    assert list_ordinary(900)[: len(short)] == short
+
+
+def test_run_of_forty_seconds_often_has_each_outage_and_lost_answers():
+    schedules = [draw_schedule(seed, 40, SHOP) for seed in range(100)]
+    counts = Counter(
+        kind for each in schedules for kind in {fault.kind for episode in each for fault in episode.faults}
+    )
+    assert min(counts["rollup_outage"], counts["rpc_loss"]) >= 40
+    assert min(counts["quorum_outage"], counts["expiring_outage"]) >= 15
+
+
+def test_outages_stop_a_majority_or_a_quorum_for_longer_than_clients_wait():
+    outages = {episode.faults[0].kind: episode for episode in draw_schedule(0, 7_200, SHOP)}
+    for kind, min_seconds in (("rollup_outage", 30), ("quorum_outage", 60), ("expiring_outage", 600)):
+        assert (len(outages[kind].faults[0].steps), outages[kind].seconds > min_seconds) == (2, True)
+
+
+@pytest.mark.parametrize("seconds", [9, 40, 100])
+def test_outage_never_lengthens_a_run_on_real_processes(seconds):
+    for seed in range(50):
+        steps = list_steps(draw_schedule(seed, seconds, replace(SHOP, is_virtual=False)))
+        assert 0 < steps[-1].seconds <= seconds + LEAD_SECONDS
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_fifteen_minutes_have_at_least_100_faults_of_every_kind_together(seed: int) -> None:
     kinds = [fault.kind for episode in draw_schedule(seed, 900, NETWORK) for fault in episode.faults]
     assert len(kinds) >= 100
-    assert set(kinds) == {*DISRUPTIONS, *DEGRADATIONS, *CHANGES}
+    assert set(kinds) == {*CHAOS_FAULTS, *CHANGES}
     assert len(set(kinds)) >= 14
 
 
-def test_five_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedure() -> None:
+def test_nine_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedure() -> None:
     network = describe_chaos(4, ROLLUPS_WITH_EVM, is_virtual=True)
-    expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, BACKPRESSURE, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
+    expected = {*CHAOS_FAULTS, *VIRTUAL_DISRUPTIONS, BACKPRESSURE, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
     for seed in range(40):
-        kinds = {fault.kind for episode in draw_schedule(seed, 300, network) for fault in episode.faults}
+        kinds = {fault.kind for episode in draw_schedule(seed, 540, network) for fault in episode.faults}
         assert kinds == {*expected, *OVERLOADS} - {"kill_client"}
 
 
@@ -98,8 +135,11 @@ def test_drawn_steps_are_read_back_from_their_text(network, tmp_path):
 def test_every_episode_of_a_plain_devnet_has_a_fault_and_none_changes_its_committee():
     episodes = draw_schedule(0, 900, FaultTargets(validators=("val0", "val1", "val2", "val3")))
     assert all(episode.faults for episode in episodes)
-    absent = {"kill_executor", "kill_client", "kill_full_node", "pause_executor"}
-    assert {fault.kind for episode in episodes for fault in episode.faults} == {*DISRUPTIONS, *DEGRADATIONS} - absent
+    absent = {"kill_executor", "kill_client", "kill_full_node", "pause_executor", "rollup_outage"}
+    assert {fault.kind for episode in episodes for fault in episode.faults} - {
+        "",
+        "expiring_outage",
+    } == CHAOS_FAULTS - absent
 
 
 def test_users_programs_get_only_the_faults_that_can_reach_them():
@@ -124,7 +164,7 @@ def test_upgrades_occur_only_on_request_and_kill_every_role_at_every_stage() -> 
     drawn = {(upgrade.steps[-1].arguments[0], kill.kind) for upgrade, kill in upgrades}
     assert drawn == set(itertools.product(STAGES, UPGRADE_KILLS))
     kinds = {fault.kind for fault in list_faults(network)}
-    assert kinds == {"upgrade", *DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *OVERLOADS, *CHANGES}
+    assert kinds == {"upgrade", *CHAOS_FAULTS, *VIRTUAL_DISRUPTIONS, *OVERLOADS, *CHANGES}
     assert str(ChaosNetwork(4, ROLLUPS, has_upgrades=True, is_virtual=True)).endswith(" --upgrades --time virtual")
 
 
