@@ -45,6 +45,8 @@ from sequencer.testing import Devnet
 
 ROLLUPS = "alpha,gamma:transfer:executors=1,blobs:data"
 EVM_ROLLUP = "evm-a"
+GAS_OPTIONS = ("--param", "evm_gas_per_second=100000000", "--param", "evm_gas_burst=100000000")
+"""The default budget would raise the price of gas before the wallets have saturated a node."""
 EXECUTOR = "gamma-0"
 VALIDATOR = "val0"
 ENTRY_BYTES = 60_000
@@ -439,7 +441,7 @@ def measure_calls(setup: Setup, problems: list[str]) -> Iterator[str]:
     """Yield the table of each part, which gets a new network, and add missing or wrong outcomes to `problems`."""
     for part in setup.parts:
         if part == "callers":
-            network = _start_network(setup, f"{ROLLUPS},{EVM_ROLLUP}:evm", accounts=CALLERS)
+            network = _start_network(setup, f"{ROLLUPS},{EVM_ROLLUP}:evm", accounts=CALLERS, options=GAS_OPTIONS)
         else:
             network = _start_network(setup, ROLLUPS)
         with network as devnet:
