@@ -222,3 +222,9 @@ def test_counting_references_retains_no_memory_per_reference() -> None:
     finally:
         tracemalloc.stop()
     assert retained_bytes < 8 * 8_192
+
+
+@pytest.mark.parametrize("signers", [(ALICE,), (ALICE, BOB)])
+def test_A17_size_of_a_checked_bundle_is_that_of_its_encoding(signers) -> None:
+    bundle = check_legs(*(make_leg(ALPHA, signer=signer) for signer in signers)).bundle
+    assert bundle.size == len(encode(bundle)) + 64 * len(signers)
