@@ -102,7 +102,7 @@ async def publish_entries(
         ClientError: As in `Client.transact`.
     """
     client.genesis.get_data_rollup(rollup)
-    await _Publisher(client, rollup, payer, entries, on_published, journal or PaymentJournal()).run()
+    await Publisher(client, rollup, payer, pack_entries(entries), on_published, journal or PaymentJournal()).run()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,15 +118,15 @@ class _Group:
         return PublishedBundle(self.index, bundle_id, height, len(self.entries), sum(map(len, self.entries)))
 
 
-class _Publisher:
-    """The state of one call of `publish_entries`."""
+class Publisher:
+    """Does the work of `publish_entries`, for entries that `pack_entries` has already grouped."""
 
     def __init__(
         self,
         client: Client,
         rollup: str,
         payer: Account,
-        entries: Iterable[bytes],
+        groups: Iterable[list[bytes]],
         on_published: Callable[[PublishedBundle], object],
         journal: PaymentJournal,
     ) -> None:
@@ -136,7 +136,7 @@ class _Publisher:
         self._on_published = on_published
         self._journal = journal
         first = min((int(action.removeprefix(_ACTION_PREFIX)) for action in journal.list_actions()), default=0)
-        self._unread = islice(map(_Group, count(), pack_entries(entries)), first, None)
+        self._unread = islice(map(_Group, count(), groups), first, None)
         self._unfinished: deque[_Group] = deque()
         """The groups that have been read and are not known to be published."""
         self._reported: list[str] = []
@@ -145,6 +145,7 @@ class _Publisher:
         """The id of the latest bundle that is known to be published."""
 
     async def run(self) -> None:
+        """Publish all groups that the journal does not record as finished."""
         self._report_earlier_results()
         while (group := self._get_group(0)) is not None:
             await self._submit(group)

@@ -5,7 +5,6 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from hashlib import file_digest, sha256
-from itertools import chain
 from typing import TYPE_CHECKING
 
 import msgpack
@@ -19,7 +18,7 @@ from sequencer.cli.sending.progress import report_progress
 from sequencer.cli.sending.wallet import Wallet
 from sequencer.protocol.codec import encode
 from sequencer.sdk.builder import pack_entries
-from sequencer.sdk.publishing import PublishedBundle, publish_entries
+from sequencer.sdk.publishing import PublishedBundle, Publisher
 
 if TYPE_CHECKING:
     from io import FileIO
@@ -52,10 +51,10 @@ class Spool:
         self._file.seek(0)
         return file_digest(self._file, lambda: sha256(header)).digest()
 
-    def iterate_entries(self) -> Iterator[bytes]:
-        """Yield all entries."""
+    def iterate_groups(self) -> Iterator[list[bytes]]:
+        """Yield all groups."""
         self._file.seek(0)
-        return chain.from_iterable(msgpack.Unpacker(self._file))
+        yield from msgpack.Unpacker(self._file)
 
 
 @contextmanager
@@ -100,4 +99,4 @@ async def publish_spool(
                     print_result(published.to_json(), as_json)
 
         async with report_progress(client):
-            await publish_entries(client, rollup, payer, spool.iterate_entries(), on_published, journal=journal)
+            await Publisher(client, rollup, payer, spool.iterate_groups(), on_published, journal).run()
