@@ -5,7 +5,7 @@ and every second one adds a fault that degrades a link or a clock. The devnet is
 one validator is Byzantine at a time. Kinds are drawn without replacement. With an L1, every third episode also has a
 fault of its provider. Only those faults are drawn that the network can have.
 
-In half of the episodes, all nodes also lose some of their answers to clients. The long episodes of `outages` come
+In half of the episodes, all nodes first lose some of their answers to clients. The long episodes of `outages` come
 between the ordinary ones wherever they fit. Apart from those, a longer schedule begins with the faults of a shorter one
 of the same seed.
 
@@ -74,6 +74,8 @@ LEAD_SECONDS = 2.0
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 RPC_LOSSES = (0.2, 0.5)
 """The fractions of `rpc_loss`. An episode is short, so a smaller one would rarely hit the call that pays."""
+RPC_LOSS_LEAD_SECONDS = 3.0
+"""The loss begins this early in the rest before its episode, whose other faults may stop the node that is in use."""
 BACKPRESSURE = "stall_writes_and_resume"
 """A further degradation in a schedule with procedures. A replica that waits for its disk lets its queues fill."""
 OVERLOADS = {"slow_validator": 5, "slow_executor": 20}
@@ -183,8 +185,7 @@ def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> lis
         outage_kind = next(outage_turns)
         outage = draw_outage(outage_generator, outage_kind, network, staked, retired) if outage_kind else None
         if outage is not None and start + outage.cost_seconds <= seconds:
-            losses = _draw_rpc_loss(loss_generator, network, staked) if outage_kind == "rollup_outage" else ()
-            episodes.append(Episode(start, outage.seconds, (*losses, *outage.faults)))
+            episodes.append(Episode(start, outage.seconds, outage.faults))
             length = outage.seconds + sum(fault.lead_seconds for fault in outage.faults)
             seconds += length - outage.cost_seconds
             start = round(start + length + outage_generator.uniform(*rest_seconds), 1)
@@ -225,7 +226,7 @@ def draw_schedule(seed: int | str, seconds: float, network: FaultTargets) -> lis
             faults = (*faults[:-1], ScheduledFault("pause_executor", pauses, lead_seconds=LEAD_SECONDS), faults[-1])
         if overloads and index % OVERLOAD_PERIOD == 2:
             faults = (_draw_overload(overload_generator, next(overload_kinds), network, staked), *faults)
-        episodes.append(Episode(start, duration, (*losses, *faults)))
+        episodes.append(Episode(round(start - RPC_LOSS_LEAD_SECONDS * bool(losses), 1), duration, (*losses, *faults)))
         start = round(start + procedure_seconds + duration + generator.uniform(*rest_seconds), 1)
     return episodes
 
@@ -237,7 +238,8 @@ def _draw_rpc_loss(
     fraction = generator.choice(RPC_LOSSES)
     nodes = [node for node in (*validators, *network.executors, *network.full_nodes) if node not in network.programs]
     steps = tuple(Call("rpc_loss", (node, fraction)) for node in nodes)
-    return (ScheduledFault("rpc_loss", steps),) if generator.choice((True, False)) else ()
+    fault = ScheduledFault("rpc_loss", steps, lead_seconds=RPC_LOSS_LEAD_SECONDS)
+    return (fault,) if generator.choice((True, False)) else ()
 
 
 def _draw_upgrade(

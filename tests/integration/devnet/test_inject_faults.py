@@ -64,10 +64,11 @@ def test_saved_faults_repeat_the_run_and_the_report_has_the_bundles_between_them
     assert f"SEQUENCER_FAULTS={kept}/faults.txt SEQUENCER_TIME=virtual SEQUENCER_SEED=1" in note
     assert f"fault shrink {kept}/faults.txt -- " in note
     assert f"sequencer devnet --home {kept}/home" in note
-    assert re.match(r"# .*AssertionError in test_inject_faults.py, line \d+\n3.0 ", (kept / "faults.txt").read_text())
+    assert re.match(r"# .*AssertionError in test_inject_faults.py, line \d+\n\d\.0 ", (kept / "faults.txt").read_text())
     timeline = html.unescape((kept / "report.html").read_text()).partition('id="timeline"')[2]
     events = re.findall(r"s</td><td>([\w ]+)</td>", timeline)
-    assert (events[0], events[1], events[-1], "Fault" in events) == ("Aborted", "Committed", "Committed", True)
+    assert (events[0], events[-1]) == ("Aborted", "Committed")
+    assert "Fault" in events[events.index("Committed") :]
     assert 'transfer("gold", bob, 1)' in timeline
     monkeypatch.setenv("SEQUENCER_FAULTS", str(kept / "faults.txt"))
     assert run()[0] == trace_hash

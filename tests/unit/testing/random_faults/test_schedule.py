@@ -71,6 +71,14 @@ def test_run_of_forty_seconds_often_has_each_outage_and_lost_answers():
     assert min(counts["quorum_outage"], counts["expiring_outage"]) >= 15
 
 
+def test_answers_are_lost_for_a_while_before_a_lone_validator_stops():
+    steps = list_steps(draw_schedule(0, 900, FaultTargets(validators=("val0",))))
+    pauses = {
+        round(later.seconds - step.seconds) for step, later in itertools.pairwise(steps) if step.kind == "rpc_loss"
+    }
+    assert pauses == {3}
+
+
 def test_outages_stop_a_majority_or_a_quorum_for_longer_than_clients_wait():
     outages = {episode.faults[0].kind: episode for episode in draw_schedule(0, 7_200, SHOP)}
     for kind, min_seconds in (("rollup_outage", 30), ("quorum_outage", 60), ("expiring_outage", 600)):
