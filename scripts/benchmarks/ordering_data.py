@@ -38,9 +38,9 @@ from scripts.benchmarks.comet_networks import (
     run_program,
     start_nodes,
 )
-from scripts.support.tables import Row, format_table
+from scripts.support.tables import Row, format_table, print_table
 from sequencer.cli.output import print_diagnostic
-from sequencer.protocol.errors import LocalError, SequencerError, find_cause
+from sequencer.protocol.errors import LocalError, find_cause
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, Status, open_sender, sign_bundle
 from sequencer.sdk.sending.send_queue import CLOSED
 from sequencer.testing import Devnet
@@ -94,7 +94,7 @@ async def _send_and_follow(urls: list[str], entry_bytes: int, seconds: float) ->
     pool = os.urandom(_POOL_BYTES)
     window = trio.Semaphore(OPEN_TRANSACTIONS)
     sent_at: dict[bytes, float] = {}
-    deliveries = []
+    deliveries: list[Delivery] = []
 
     async def follow(height: int) -> None:
         async with aclosing(client.follow_data(ROLLUP, height)) as blocks:
@@ -201,12 +201,7 @@ def main() -> int:
     parser.add_argument("--networks", choices=NETWORKS, nargs="+", default=NETWORKS)
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seconds", type=float, default=SECONDS, help="the duration of each load after its warm-up")
-    try:
-        print(compare_ordering(**vars(parser.parse_args())))
-    except SequencerError as error:
-        print_diagnostic(f"error: {error}", "red")
-        return 1
-    return 0
+    return print_table(lambda: compare_ordering(**vars(parser.parse_args())))
 
 
 if __name__ == "__main__":

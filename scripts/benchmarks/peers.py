@@ -25,10 +25,9 @@ from scripts.benchmarks import ordinary_calls, wasmd
 from scripts.benchmarks.comet_networks import VALIDATORS, build_tool, create_homes, describe_release, start_nodes
 from scripts.benchmarks.ordinary_calls import CALLERS, Outcomes, generate_load
 from scripts.benchmarks.separate_callers import Caller
-from scripts.support.tables import Row, format_table
-from sequencer.cli.output import print_diagnostic
+from scripts.support.tables import Row, format_table, print_table
 from sequencer.protocol.crypto.signatures import Ed25519Signer
-from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.errors import LocalError
 from sequencer.testing.devnet.ports import HOST
 
 ROUNDS = 3
@@ -107,12 +106,7 @@ def main() -> int:
     parser.add_argument("--networks", choices=NETWORKS, nargs="+", default=[*NETWORKS])
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seconds", type=float, default=SECONDS, help="the duration of each load")
-    try:
-        print(compare_peers(**vars(parser.parse_args())))
-    except SequencerError as error:
-        print_diagnostic(f"error: {error}", "red")
-        return 1
-    return 0
+    return print_table(lambda: compare_peers(**vars(parser.parse_args())))
 
 
 if __name__ == "__main__":

@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 import trio
 
-from scripts.support.tables import Row, format_table
+from scripts.support.tables import Row, format_table, print_table
 from sequencer.cli.output import print_diagnostic
-from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.errors import LocalError
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, Status, open_sender, pack_entries, sign_bundle
 
 FILES = ((25_000, 4_000), (1_000_000, 10))
@@ -115,15 +115,10 @@ def main() -> int:
     parser.add_argument("--scale", type=float, default=1, help="factor for the number of lines")
     parser.add_argument("--plain", nargs=2, metavar=("URL", "FILE"), help="run only the plain program")
     options = parser.parse_args()
-    try:
-        if options.plain:
-            trio.run(_publish_plainly, options.plain[0], Path(options.plain[1]))
-        else:
-            print(compare_publishers(options.rounds, options.scale))
-    except SequencerError as error:
-        print_diagnostic(f"error: {error}", "red")
-        return 1
-    return 0
+    if options.plain:
+        trio.run(_publish_plainly, options.plain[0], Path(options.plain[1]))
+        return 0
+    return print_table(lambda: compare_publishers(options.rounds, options.scale))
 
 
 if __name__ == "__main__":

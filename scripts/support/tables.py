@@ -1,7 +1,10 @@
 """Format measurements as Markdown tables."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
+
+from sequencer.cli.output import print_diagnostic
+from sequencer.protocol.errors import SequencerError
 
 Row: TypeAlias = Mapping[str, object]
 """The cells of one row by the titles of their columns. None leaves a cell empty."""
@@ -13,6 +16,16 @@ def format_table(rows: Sequence[Row]) -> str:
     lines = [list(rows[0]), *([_format_cell(row.get(title)) for title in rows[0]] for row in rows)]
     header, *body = (f"| {' | '.join(cells)} |" for cells in lines)
     return "\n".join([header, rule, *body])
+
+
+def print_table(measure: Callable[[], str]) -> int:
+    """Print a benchmark's table or its error, and return the exit status."""
+    try:
+        print(measure())
+    except SequencerError as error:
+        print_diagnostic(f"error: {error}", "red")
+        return 1
+    return 0
 
 
 def _format_cell(cell: object) -> str:
