@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from itertools import count, islice
+from itertools import count, islice, takewhile
 
 import anyio
 from msgspec import Struct, structs
@@ -43,7 +43,10 @@ from sequencer.sdk.sending.send_queue import Completion, Fate
 MAX_OPEN_BUNDLES = 128
 """These have at most 8 MiB, which a `Sender` takes without waiting."""
 BUNDLES_PER_WRITE = 32
-"""The most bundles that are signed before the journal is written and the connections get their turn."""
+"""The bundles that share a write of the journal, when they are signed and again when they have committed.
+
+A write takes two syncs, during which nothing is sent.
+"""
 STREAM_SECONDS = 10.0
 PAUSE_SECONDS = 0.1
 """After streaming for that long, a publication pauses, so that the payer's other senders can get a sequence number."""
@@ -281,16 +284,23 @@ class Publisher:
         async with open_sender(self._client, on_done, accept_seconds=DEFAULT_WAIT_SECONDS) as sender:
             while True:
                 has_news = anyio.Event()
-                self._finish_committed(open_ids, completions)
-                if open_ids and open_ids[0] in completions:
-                    return completions[open_ids[0]]
-                has_failed = any(completion.status is not Status.COMMIT for completion in completions.values())
-                room = 0 if has_failed else min(MAX_OPEN_BUNDLES - len(open_ids), BUNDLES_PER_WRITE)
-                if signed_bundles := list(islice(bundles, room)):
+                ended = list(takewhile(completions.__contains__, open_ids))
+                commits = list(takewhile(_is_commit, map(completions.__getitem__, ended)))
+                if len(commits) < len(ended):
+                    self._finish_commits(commits)
+                    return completions[ended[len(commits)]]
+                if len(commits) >= min(BUNDLES_PER_WRITE, len(open_ids)):
+                    self._finish_commits(commits)
+                    for _ in commits:
+                        del completions[open_ids.popleft()]
+                may_add = len(open_ids) + BUNDLES_PER_WRITE <= MAX_OPEN_BUNDLES and all(
+                    map(_is_commit, completions.values())
+                )
+                if may_add and (added := list(islice(bundles, BUNDLES_PER_WRITE))):
                     groups = islice(self._unfinished, len(open_ids), None)
-                    stubs = zip(groups, map(_make_stub, signed_bundles), strict=False)
+                    stubs = zip(groups, map(_make_stub, added), strict=False)
                     self._journal.update({group.action: stub for group, stub in stubs})
-                    for signed in signed_bundles:
+                    for signed in added:
                         open_ids.append(signed.id)
                         await sender.send(signed)
                 elif open_ids:
@@ -298,15 +308,18 @@ class Publisher:
                 else:
                     return None
 
-    def _finish_committed(self, open_ids: deque[Digest], completions: dict[Digest, Completion]) -> None:
-        """Finish the oldest open bundles as far as they have committed, and remove them from both arguments."""
-        published: list[PublishedBundle] = []
-        while open_ids and (done := completions.get(open_ids[0])) and done.status is Status.COMMIT:
-            assert done.height is not None
-            del completions[open_ids.popleft()]
-            published.append(self._unfinished[len(published)].describe(done.id, done.height))
+    def _finish_commits(self, commits: list[Completion]) -> None:
+        """Finish the oldest groups, given the completions of their bundles."""
+        published = []
+        for group, commit in zip(self._unfinished, commits, strict=False):
+            assert commit.height is not None
+            published.append(group.describe(commit.id, commit.height))
         if published:
             self._finish(published)
+
+
+def _is_commit(completion: Completion) -> bool:
+    return completion.status is Status.COMMIT
 
 
 def _make_stub(signed: SignedBundle) -> Signed:

@@ -79,6 +79,7 @@ def test_repetitions_after_cancellations_finish_the_publication_with_a_small_jou
     devnet, tmp_path, monkeypatch, seed
 ):
     monkeypatch.setattr(publishing, "MAX_OPEN_BUNDLES", 8)
+    monkeypatch.setattr(publishing, "BUNDLES_PER_WRITE", 3)
     monkeypatch.setattr(publishing, "STREAM_SECONDS", 0.15)
     entries = make_entries(150)
     path = tmp_path / "journal.json"
