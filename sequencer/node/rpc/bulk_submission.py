@@ -14,7 +14,7 @@ import trio
 
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, ItemRejection, SubmitCode, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import DisconnectedError, WebSocket
-from sequencer.node.http.cpu_budget import run_metered
+from sequencer.node.http.cpu_budget import count_limit_hit, run_metered
 from sequencer.node.http.limits import (
     MESSAGE_UNITS,
     REJECTED_BYTES_PER_UNIT,
@@ -65,6 +65,7 @@ class BulkSubmission:
                     if self._budget.try_acquire(len(data)):
                         nursery.start_soon(run_metered, self._respond, socket, throttle, slots, request, len(data))
                     else:
+                        count_limit_hit("submit_budget_bytes")
                         await socket.send(encode(_make_retry_response(request)))
                         slots.release()
             except (DisconnectedError, DecodeError) as error:

@@ -5,7 +5,7 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.node.rpc.eth.calls import open_next_block
-from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.transaction import AccessList, Transaction
@@ -23,22 +23,22 @@ class _Account(msgspec.Struct):
     storage: dict[str, str] = {}
 
 
+@in_execution_slot
 async def create_access_list(chain: EthChain, params: api.CallParams) -> Json:
     """Return the access list of a transaction in the next block, and the gas that it uses with that list."""
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
-    async with chain.backend.slots.hold():
-        state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
-        transaction = state.read(params.transaction, state.chain.max_gas)
-        for _ in range(MAX_ROUNDS):
-            savepoint = state.savepoint()
-            execution = await Recorder(chain).trace_call(state, transaction, tracer)
-            state.revert(savepoint)
-            access_list = extend_list(transaction, execution.trace, state.environment.coinbase)
-            if access_list == transaction.access_list:
-                error = {} if execution.error is None else {"error": execution.error}
-                return {"accessList": format_access_list(access_list), "gasUsed": hex(execution.gas_used), **error}
-            transaction = structs.replace(transaction, access_list=access_list)
-            state.check(transaction, transaction.gas)
+    state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
+    transaction = state.read(params.transaction, state.chain.max_gas)
+    for _ in range(MAX_ROUNDS):
+        savepoint = state.savepoint()
+        execution = await Recorder(chain).trace_call(state, transaction, tracer)
+        state.revert(savepoint)
+        access_list = extend_list(transaction, execution.trace, state.environment.coinbase)
+        if access_list == transaction.access_list:
+            error = {} if execution.error is None else {"error": execution.error}
+            return {"accessList": format_access_list(access_list), "gasUsed": hex(execution.gas_used), **error}
+        transaction = structs.replace(transaction, access_list=access_list)
+        state.check(transaction, transaction.gas)
     raise make_error(UNSTABLE_ERROR)
 
 

@@ -181,7 +181,7 @@ class FilterTable:
     """The polled filters of one rollup, and the methods that use them."""
 
     def __init__(self) -> None:
-        self.pool = FairPool(MAX_FILTER_UNITS)
+        self.pool = FairPool("filters", MAX_FILTER_UNITS)
         """The capacity for filters, which they share with the rollup's subscriptions."""
         self._filters: dict[int, Filter] = {}
 

@@ -51,7 +51,6 @@ async def prefetch(backend: EvmBackend, bundle: EvmBundle) -> None:
 
     async def run() -> None:
         with suppress(RpcError):  # Admission reports why the bundle cannot run.
-            async with backend.slots.hold():
-                await run_on_copy(backend.make_runner(), bundle)
+            await backend.slots.run(lambda: run_on_copy(backend.make_runner(), bundle))
 
     await run_loading(run)

@@ -80,8 +80,7 @@ async def _find_failed_peer(chain: EthChain, digest: Digest) -> EthChain | None:
         if inputs is None or inputs.linkage is None:
             return None
         tracer = Tracer(False, encode_json(ALL_CHAINS_TRACER), chain.limits.max_trace_bytes)
-        async with chain.backend.slots.hold():
-            trace = await Recorder(chain).trace_transaction(digest, tracer)
+        trace = await chain.backend.slots.run(lambda: Recorder(chain).trace_transaction(digest, tracer))
         if trace is not None and trace.json is not None:
             chain_id = find_failed_chain(await run_metered_thread(partial(json.loads, trace.json)))
             return None if chain_id is None else chain.peers.get(chain_id)

@@ -9,7 +9,7 @@ from sequencer.node.http.limits import CapacityCounter, Throttle
 
 def test_acquire_fails_at_the_limit_and_succeeds_after_a_release() -> None:
     budget = CapacityCounter(2)
-    assert (budget.try_acquire(2), budget.try_acquire(), budget.rejected) == (True, False, 1)
+    assert (budget.try_acquire(2), budget.try_acquire()) == (True, False)
     budget.release()
     assert budget.try_acquire()
 

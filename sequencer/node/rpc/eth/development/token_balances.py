@@ -4,7 +4,7 @@ import msgspec
 
 from sequencer.api.ethereum import CallObject
 from sequencer.node.rpc.eth.calls import CallState, open_state
-from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import make_storage_key
@@ -26,21 +26,21 @@ class _Account(msgspec.Struct):
     storage: dict[str, str] = {}
 
 
+@in_execution_slot
 async def find_balance_edit(chain: EthChain, token: bytes, owner: bytes, balance: int) -> AccountEdit:
     """Return an edit of one slot after which `balanceOf(owner)` returns `balance`, or raise `RpcError`."""
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
-    async with chain.backend.slots.hold():
-        state = await open_state(chain, "latest")
-        query = state.read(CallObject(to=token, data=_BALANCE_OF + owner.rjust(32, b"\0")), _MAX_GAS)
-        savepoint = state.savepoint()
-        execution = await Recorder(chain).trace_call(state, query, tracer)
-        state.revert(savepoint)
-        for text, account in msgspec.json.decode(execution.trace, type=dict[str, _Account]).items():
-            address = bytes.fromhex(text[2:])
-            for slot in (int(key, 16) for key in account.storage):
-                key = make_storage_key(address, slot)
-                if await _try_value(state, query, key, _TRIAL_BALANCE) and await _try_value(state, query, key, balance):
-                    return AccountEdit(address, storage=((slot.to_bytes(32), balance.to_bytes(32)),))
+    state = await open_state(chain, "latest")
+    query = state.read(CallObject(to=token, data=_BALANCE_OF + owner.rjust(32, b"\0")), _MAX_GAS)
+    savepoint = state.savepoint()
+    execution = await Recorder(chain).trace_call(state, query, tracer)
+    state.revert(savepoint)
+    for text, account in msgspec.json.decode(execution.trace, type=dict[str, _Account]).items():
+        address = bytes.fromhex(text[2:])
+        for slot in (int(key, 16) for key in account.storage):
+            key = make_storage_key(address, slot)
+            if await _try_value(state, query, key, _TRIAL_BALANCE) and await _try_value(state, query, key, balance):
+                return AccountEdit(address, storage=((slot.to_bytes(32), balance.to_bytes(32)),))
     raise make_error(
         f"no slot found that holds this balance of token 0x{token.hex()}; "
         "check the address, or impersonate a holder and transfer the tokens"

@@ -10,7 +10,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError, SimulationCode
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import CallState, open_next_block
-from sequencer.node.rpc.eth.chain import AdmissionError, EthChain
+from sequencer.node.rpc.eth.chain import AdmissionError, EthChain, in_execution_slot
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json
 from sequencer.node.rpc.eth.overrides import override_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
@@ -40,13 +40,13 @@ _CODES_BY_FAILURE = {
 }
 
 
+@in_execution_slot
 async def simulate_blocks(chain: EthChain, params: api.EthSimulateParams) -> list[Json]:
     """Return the simulated blocks, each with the results of its calls."""
-    async with chain.backend.slots.hold():
-        simulation = _Simulation(chain, await open_next_block(chain, params.block), params.request)
-        for index, block in enumerate(params.request.block_state_calls):
-            await simulation.add_block(block, f"$.request.blockStateCalls[{index}]")
-        return simulation.results
+    simulation = _Simulation(chain, await open_next_block(chain, params.block), params.request)
+    for index, block in enumerate(params.request.block_state_calls):
+        await simulation.add_block(block, f"$.request.blockStateCalls[{index}]")
+    return simulation.results
 
 
 class _Simulation:

@@ -9,6 +9,7 @@ from msgspec import structs
 from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
 from sequencer.node.rpc.eth.calls import guess_gas_limit, set_gas, skip_to_nonce
+from sequencer.node.rpc.eth.execution_slots import as_trial
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.local import describe_execution
@@ -71,7 +72,8 @@ async def run_on_copy(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
         raise make_rejection_error(rejection)
     for rollup, leg in reversed(list(zip(bundle.rollups, bundle.transactions, strict=True))):
         skip_to_nonce(runner.vms[rollup], leg)  # In this order, each sender is left with the nonce of its first leg.
-    return await run_sliced(runner.apply(bundle))
+    with as_trial():
+        return await run_sliced(runner.apply(bundle))
 
 
 async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_legs: Sequence[int]) -> dict[int, int]:

@@ -10,7 +10,7 @@ from sequencer.api import otterscan as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
-from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.node.rpc.eth.tracing.otterscan import (
     OtterscanFrame,
@@ -23,8 +23,8 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount, read_account
 
-UNITS_PER_CPU_SECOND = 2_000
-"""The units of work that a search can do in a second of CPU time. Reading a block is one unit."""
+UNITS_PER_SECOND = 500
+"""The units of work that a search can do in a second with a quarter of a core. Reading a block is one unit."""
 MAX_UNITS = 25_000
 REPLAY_UNITS = 10
 """The cost of replaying a transaction, apart from its gas."""
@@ -134,7 +134,7 @@ async def _search(chain: EthChain, params: api.SearchParams, numbers: range) -> 
     found = list[list[_Match]]()
     count = 0
     size = 0
-    units_left = min(MAX_UNITS, UNITS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
+    units_left = min(MAX_UNITS, UNITS_PER_SECOND * limits.max_request_seconds)
     ahead: dict[int, EvmBlock] = {}
     try:
         for position, number in enumerate(numbers):
@@ -190,10 +190,10 @@ async def _match_block(chain: EthChain, block: EvmBlock, address: bytes) -> list
     return await run_on_block(block, lambda formatter: [*map(partial(_Match, formatter), sorted(indices)[::-1])])
 
 
+@in_execution_slot
 async def _replay(chain: EthChain, block: EvmBlock) -> list[list[OtterscanFrame]]:
-    async with chain.backend.slots.hold():
-        traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
-        return await run_metered_thread(lambda: list(map(list_frames, traces)))
+    traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
+    return await run_metered_thread(lambda: list(map(list_frames, traces)))
 
 
 def _join(blocks: list[list[_Match]], is_newest: bool, is_oldest: bool) -> Raw:

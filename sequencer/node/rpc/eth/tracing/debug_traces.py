@@ -6,7 +6,7 @@ from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
-from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls
 from sequencer.node.rpc.eth.tracing.recorder import (
@@ -26,18 +26,19 @@ TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noo
 """The tracers that clients may name. The engine has further tracers, but cannot bound the size of what they record."""
 
 
+@in_execution_slot
 async def trace_transaction(chain: EthChain, params: api.DebugTransactionParams) -> Raw:
     """Return the trace of an included transaction."""
     options = params.options or api.TraceOptions()
-    async with chain.backend.slots.hold():
-        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, options))
-        if trace is None:
-            raise make_error(f"transaction {to_hex(params.hash)} not found")
-        if trace.json is None:
-            raise make_error(NOT_RUN)
-        return await run_metered_thread(lambda: _format(trace, options))
+    trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, options))
+    if trace is None:
+        raise make_error(f"transaction {to_hex(params.hash)} not found")
+    if trace.json is None:
+        raise make_error(NOT_RUN)
+    return await run_metered_thread(lambda: _format(trace, options))
 
 
+@in_execution_slot
 async def trace_block(chain: EthChain, params: api.DebugBlockParams) -> Raw:
     """Return the hash of each transaction in a block, with its trace or the reason why it has none."""
     options = params.options or api.TraceOptions()
@@ -46,22 +47,21 @@ async def trace_block(chain: EthChain, params: api.DebugBlockParams) -> Raw:
         outcome = {"error": NOT_RUN} if trace.json is None else {"result": _format(trace, options)}
         return {"txHash": trace.hash, **outcome}
 
-    async with chain.backend.slots.hold():
-        tracer = _make_tracer(chain, options)
-        traces = await Recorder(chain).trace_block(await require_block(chain, params.block), tracer)
-        return await run_metered_thread(lambda: encode(list(map(describe, traces))))
+    tracer = _make_tracer(chain, options)
+    traces = await Recorder(chain).trace_block(await require_block(chain, params.block), tracer)
+    return await run_metered_thread(lambda: encode(list(map(describe, traces))))
 
 
+@in_execution_slot
 async def trace_call(chain: EthChain, params: api.DebugCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
     options = params.options or api.CallTraceOptions()
     if options.tx_index is not None:
         raise DecodeError("$.options.txIndex", "is not supported; omit it")
-    async with chain.backend.slots.hold():
-        state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
-        transaction = state.read(params.transaction, chain.limits.max_call_gas)
-        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
-        return await run_metered_thread(lambda: _drop_reverted_logs(execution.trace, options))
+    state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
+    transaction = state.read(params.transaction, chain.limits.max_call_gas)
+    execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
+    return await run_metered_thread(lambda: _drop_reverted_logs(execution.trace, options))
 
 
 def _make_tracer(chain: EthChain, options: api.TraceOptions) -> Tracer:

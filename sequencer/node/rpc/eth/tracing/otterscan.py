@@ -10,7 +10,7 @@ from sequencer.api.ethereum import EthAccountParams, EthBlockParams, HashParams
 from sequencer.api.otterscan import BlockPageParams
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import queries
-from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, TransactionTrace, encode
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
@@ -183,8 +183,8 @@ def _summarize(formatter: BlockFormatter) -> Json:
     return fields | {"totalDifficulty": "0x0", "transactionCount": len(formatter.indices)}
 
 
+@in_execution_slot
 async def _replay(chain: EthChain, digest: bytes) -> list[OtterscanFrame]:
-    async with chain.backend.slots.hold():
-        if (trace := await Recorder(chain).trace_transaction(digest, make_frame_tracer(chain))) is None:
-            raise make_error(f"transaction {to_hex(digest)} not found")
-        return await run_metered_thread(lambda: list_frames(trace))
+    if (trace := await Recorder(chain).trace_transaction(digest, make_frame_tracer(chain))) is None:
+        raise make_error(f"transaction {to_hex(digest)} not found")
+    return await run_metered_thread(lambda: list_frames(trace))

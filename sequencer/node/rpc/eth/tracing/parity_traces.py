@@ -12,7 +12,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
-from sequencer.node.rpc.eth.chain import EthChain, make_error, refuse_invalid, require
+from sequencer.node.rpc.eth.chain import EthChain, in_execution_slot, make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
     Recorder,
@@ -70,37 +70,38 @@ class _Call(Struct, rename="camel"):
 _decode_call = msgspec.json.Decoder(_Call).decode
 
 
+@in_execution_slot
 async def list_transaction_calls(chain: EthChain, params: HashParams) -> Raw | None:
     """Return the calls of an included transaction, or None for any other hash."""
-    async with chain.backend.slots.hold():
-        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
-        if trace is None:
-            return None
-        return await run_metered_thread(lambda: encode(_list_calls([trace])))
+    trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
+    if trace is None:
+        return None
+    return await run_metered_thread(lambda: encode(_list_calls([trace])))
 
 
+@in_execution_slot
 async def get_call(chain: EthChain, params: api.TraceGetParams) -> Raw | None:
     """Return one call of an included transaction, or None if there is no such transaction or call."""
 
     def find(trace: TransactionTrace) -> Raw | None:
         return next((call for call in _list_calls([trace]) if _decode_call(call).trace_address == params.indices), None)
 
-    async with chain.backend.slots.hold():
-        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
-        if trace is None:
-            return None
-        return await run_metered_thread(partial(find, trace))
+    trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
+    if trace is None:
+        return None
+    return await run_metered_thread(partial(find, trace))
 
 
+@in_execution_slot
 async def list_block_calls(chain: EthChain, params: api.TraceBlockParams) -> Raw | None:
     """Return the calls of all transactions in a block, or None for an unknown block."""
-    async with chain.backend.slots.hold():
-        if (block := await chain.get_block(params.block)) is None:
-            return None
-        traces = await Recorder(chain).trace_block(block, _make_tracer(chain, _CALLS))
-        return await run_metered_thread(lambda: encode(_list_calls(traces)))
+    if (block := await chain.get_block(params.block)) is None:
+        return None
+    traces = await Recorder(chain).trace_block(block, _make_tracer(chain, _CALLS))
+    return await run_metered_thread(lambda: encode(_list_calls(traces)))
 
 
+@in_execution_slot
 async def filter_calls(chain: EthChain, params: api.TraceFilterParams) -> Raw:
     """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
     criteria = params.filter
@@ -114,17 +115,16 @@ async def filter_calls(chain: EthChain, params: api.TraceFilterParams) -> Raw:
     found = list[Raw]()
     result = Recorder(chain)
     skip = criteria.after or 0
-    async with chain.backend.slots.hold():
-        for number in range(first, last + 1):
-            await cpu_checkpoint()
-            if len(found) == criteria.count:
-                break
-            if calls := await _read_calls(chain, number):
-                matches = await run_metered_thread(partial(_select_calls, calls, criteria))
-                page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
-                result.count(sum(map(len, page)))
-                found += page
-                skip = max(0, skip - len(matches))
+    for number in range(first, last + 1):
+        await cpu_checkpoint()
+        if len(found) == criteria.count:
+            break
+        if calls := await _read_calls(chain, number):
+            matches = await run_metered_thread(partial(_select_calls, calls, criteria))
+            page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
+            result.count(sum(map(len, page)))
+            found += page
+            skip = max(0, skip - len(matches))
     return encode(found)
 
 
@@ -143,46 +143,47 @@ async def _read_calls(chain: EthChain, number: int) -> list[Raw]:
     return []
 
 
+@in_execution_slot
 async def replay_transaction(chain: EthChain, params: api.ReplayTransactionParams) -> Raw:
     """Return the requested parts of an included transaction's trace."""
-    async with chain.backend.slots.hold():
-        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
-        if trace is None:
-            raise make_error(f"transaction {to_hex(params.hash)} not found")
-        return await run_metered_thread(lambda: _format_replay(trace, params.types))
+    trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
+    if trace is None:
+        raise make_error(f"transaction {to_hex(params.hash)} not found")
+    return await run_metered_thread(lambda: _format_replay(trace, params.types))
 
 
+@in_execution_slot
 async def replay_block(chain: EthChain, params: api.ReplayBlockParams) -> Raw | None:
     """Return the requested parts of the trace of each transaction in a block, or None for an unknown block."""
-    async with chain.backend.slots.hold():
-        if (block := await chain.get_block(params.block)) is None:
-            return None
-        traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
-        return await run_metered_thread(lambda: encode([_format_replay(trace, params.types) for trace in traces]))
+    if (block := await chain.get_block(params.block)) is None:
+        return None
+    traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
+    return await run_metered_thread(lambda: encode([_format_replay(trace, params.types) for trace in traces]))
 
 
+@in_execution_slot
 async def trace_call(chain: EthChain, params: api.TraceCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
-    async with chain.backend.slots.hold():
-        state = await open_state(chain, params.block, params.overrides)
-        transaction = state.read(params.transaction, chain.limits.max_call_gas)
-        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        return _format_call(execution, params.types)
+    state = await open_state(chain, params.block, params.overrides)
+    transaction = state.read(params.transaction, chain.limits.max_call_gas)
+    execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+    return _format_call(execution, params.types)
 
 
+@in_execution_slot
 async def trace_calls(chain: EthChain, params: api.TraceCallsParams) -> Raw:
     """Return the traces of calls that build on each other."""
-    async with chain.backend.slots.hold():
-        state = await open_state(chain, params.block)
-        recorder = Recorder(chain)
-        traces = []
-        for index, (call, types) in enumerate(params.calls):
-            transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
-            execution = await recorder.trace_call(state, transaction, _make_tracer(chain, types))
-            traces.append(_format_call(execution, types))
-        return encode(traces)
+    state = await open_state(chain, params.block)
+    recorder = Recorder(chain)
+    traces = []
+    for index, (call, types) in enumerate(params.calls):
+        transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
+        execution = await recorder.trace_call(state, transaction, _make_tracer(chain, types))
+        traces.append(_format_call(execution, types))
+    return encode(traces)
 
 
+@in_execution_slot
 async def trace_raw_transaction(chain: EthChain, params: api.TraceRawParams) -> Raw:
     """Return the trace of a signed transaction, which by default runs in the next block, without sending it."""
     if len(params.data) > MAX_ITEM_BYTES:
@@ -193,12 +194,11 @@ async def trace_raw_transaction(chain: EthChain, params: api.TraceRawParams) -> 
     if (count := len(transaction.authorizations)) > MAX_CALL_AUTHORIZATIONS:
         raise make_error(f"too many authorizations to trace (limit: {MAX_CALL_AUTHORIZATIONS}, tx: {count})")
     transaction = recover_authorities(transaction)
-    async with chain.backend.slots.hold():
-        state = await open_state(chain, "pending" if params.block is None else params.block)
-        require(admission.check_nonce(transaction.nonce, read_account(state.vm.state, transaction.sender).nonce))
-        state.check(transaction, transaction.gas)
-        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        return _format_call(execution, params.types)
+    state = await open_state(chain, "pending" if params.block is None else params.block)
+    require(admission.check_nonce(transaction.nonce, read_account(state.vm.state, transaction.sender).nonce))
+    state.check(transaction, transaction.gas)
+    execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+    return _format_call(execution, params.types)
 
 
 def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
