@@ -7,7 +7,7 @@ bytes that its sender may still send. The receiver extends it as the application
 
 import struct
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, Literal, TypeAlias
 
@@ -48,7 +48,8 @@ WORK_PER_SECOND: Final = 8_000
 
 A frame, a Noise message and `_BYTES_PER_WORK` bytes each cost one unit, or a few microseconds.
 """
-_BYTES_PER_WORK: Final = 16 << 10
+_BYTES_PER_WORK: Final = 32 << 10
+"""Full frames can then carry 130 MB per second, which is more than four full lanes."""
 _WORK_PER_STREAM: Final = 200
 WAKEUP_SECONDS: Final = 0.000_1
 """The estimated CPU time for scheduling a task, which the task cannot measure itself."""
@@ -217,6 +218,8 @@ class Muxer:
         self.closed = trio.Event()
         self.quota = Quota()
         """Limits the CPU seconds that are spent on reading from an untrusted peer."""
+        self.counters: Counter[str] = Counter()
+        """Where the muxer counts its pauses. A host replaces this with its own counters."""
         self._socket = socket
         self._scope = trio.CancelScope()
         self._streams: dict[int, Stream] = {}
@@ -365,11 +368,14 @@ class Muxer:
             if not self.is_untrusted:
                 delay = self._receive(MAX_READS_PER_TURN)
             else:
+                if self.quota.get_delay():
+                    self.counters["reads_over_cpu_share"] += 1
                 await self.quota.wait()
                 started = time.thread_time()
                 delay = self._receive(1)
                 self.quota.charge(time.thread_time() - started + WAKEUP_SECONDS)
             if delay:
+                self.counters["reads_throttled"] += 1
                 await trio.sleep(delay)
             await self._socket.wait_readable()
 

@@ -14,6 +14,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from p2p.network import Network
+from sequencer.node.monitoring.limit_hits import count_limit_hits
 from sequencer.node.monitoring.rollup_status import describe_rollups
 from sequencer.node.monitoring.state_usage import describe_state_usage
 from sequencer.node.peers.follower_server import FollowerServer
@@ -35,6 +36,7 @@ class NodeCollector(Collector):
     followers: FollowerServer
     counters: Sequence[Mapping[str, int]]
     """Event counters to export in addition to those of the replica, the store and the network."""
+    rpc_limit_hits: Mapping[str, int]
 
     def collect(self) -> Iterator[Metric]:
         replica = self.replica.get_statistics()
@@ -66,7 +68,10 @@ class NodeCollector(Collector):
             ),
         ):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
-        yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)
+        events = _add_up(replica.counters, network.counters, store.counters, *self.counters)
+        yield _make_counter("events", "Traffic, faults and limits reached, by event.", "event", events)
+        hits = _add_up(count_limit_hits(events), self.rpc_limit_hits)
+        yield _make_counter("limit_hits", "Times a protective limit has delayed or refused something.", "limit", hits)
         skew_ms = self.driver.clock.skew_ms
         skew = math.nan if skew_ms is None else skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
@@ -126,14 +131,18 @@ class NodeCollector(Collector):
         yield family
 
 
-def _collect_events(*sources: Mapping[str, int]) -> Metric:
+def _add_up(*sources: Mapping[str, int]) -> Counter[str]:
     # Several components may count the same event, and Prometheus rejects duplicate series.
     totals: Counter[str] = Counter()
     for source in sources:
         totals.update(source)
-    family = CounterMetricFamily("sequencer_events", "Traffic, faults and limits reached, by event.", labels=["event"])
-    for event, count in sorted(totals.items()):
-        family.add_metric([event], count)
+    return totals
+
+
+def _make_counter(name: str, description: str, label: str, counts: Mapping[str, int]) -> Metric:
+    family = CounterMetricFamily(f"sequencer_{name}", description, labels=[label])
+    for key, count in sorted(counts.items()):
+        family.add_metric([key], count)
     return family
 
 

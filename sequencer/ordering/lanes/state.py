@@ -32,6 +32,8 @@ class LaneCounters:
     batches_pushed: int = 0
     fetch_cache_misses: int = 0
     """Peer requests that could not be served from memory and were passed to the store."""
+    own_lane_throttled: int = 0
+    """Blocks after which this validator's lane was throttled as spam (L9)."""
 
 
 @dataclass(slots=True)

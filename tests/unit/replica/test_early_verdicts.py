@@ -1,18 +1,22 @@
 """Whole replicas decide a public bundle with early verdicts, and keep any other one from the executors (A14n)."""
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.atomicity.versions import compute_early_assumption
 from sequencer.execution.engine.capture import take_snapshot
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
-from sequencer.protocol.items.attestation import ExecutorCertificate, make_executor_certificate
+from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, Verdict, make_executor_certificate
+from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.items.outcome import Status
 from sequencer.replica.executors.early_signer import MAX_EARLY_VERDICTS
+from sequencer.replica.leader_relay import MIN_EARLY_CERTIFICATES
 from sequencer.testing.byzantine.executors import is_early_list
 from tests.support.core.committee import VERIFY
 from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
@@ -146,3 +150,28 @@ def test_E2_follower_forms_a_certificate_from_the_votes_of_a_quorum_of_members(c
     assert receive(3, votes[2]) == 0
     assert [ban.peer for ban in cluster.find(EXECUTOR, out.BanPeer)] == [3]
     assert receive(2, votes[2]) == height
+
+
+def test_A14q_leaders_stop_certifying_early_verdicts_that_prove_stale():
+    """Careless executors sign early on bundles that abort at their position, and give each a list of its own."""
+    cluster = ExecutorCluster()
+    cluster.run(500)
+    assumption = compute_early_assumption(cluster.replicas[0].engine.state.system.journal, GAMMA, {})
+    for _ in range(3):
+        legs = (put(ALPHA, "a", AtLeast("kv/never", 1)), put(GAMMA, "g"))
+        bundles = [cluster.chain.sign(*legs) for _ in range(4 * MIN_EARLY_CERTIFICATES)]
+        verdicts = [BundleVerdict(GAMMA, signed.id, Verdict.YES, "", (), assumption) for signed in bundles]
+        votes = tuple(sign_vote(make_list(verdict, height=0), seat) for verdict in verdicts for seat in (0, 1))
+        for validator in range(4):
+            cluster.handle(validator, events.ExecutorVotesReceived(votes))
+        cluster.submit_all(*bundles)
+        cluster.run_until_decided(*bundles, until_ms=cluster.now_ms + 20_000)
+    cluster.run(cluster.now_ms + 3_000)
+    batches = [batch for block in cluster.disks[0].blocks for batch in block.batches]
+    certificates = Counter(
+        batch.header.lane
+        for batch in batches
+        for item in check_items(decode_payload(batch.payload), GENESIS.item_rules, VERIFY)
+        if isinstance(item, ExecutorCertificate)
+    )
+    assert max(certificates.values()) == MIN_EARLY_CERTIFICATES

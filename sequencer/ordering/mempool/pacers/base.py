@@ -15,6 +15,8 @@ class Pacer(ABC):
     def __init__(self) -> None:
         self.waiting: dict[QueueKey, MempoolEntry] = {}
         """The next transaction of each nonce key that waits for this pacer, in service order."""
+        self.holds = 0
+        """How often a nonce key has begun to wait."""
 
     @abstractmethod
     def applies_to(self, entry: MempoolEntry) -> bool:
@@ -37,6 +39,7 @@ class Pacer(ABC):
 
     def add_waiting(self, key: QueueKey, entry: MempoolEntry) -> None:
         """Let a nonce key wait for this pacer. One that already waits keeps its place."""
+        self.holds += key not in self.waiting
         self.waiting[key] = entry
 
     def remove_waiting(self, key: QueueKey) -> None:

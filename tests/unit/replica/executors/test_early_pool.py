@@ -9,8 +9,8 @@ from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, Verdict
 from sequencer.protocol.items.item import check_item
 from sequencer.replica.executors.attestation_exchange import AttestationExchange
-from sequencer.replica.executors.early_pool import MAX_HELD_VERDICTS
-from sequencer.replica.executors.early_signer import EARLY_HEIGHTS, MAX_EARLY_VERDICTS, find_early_assumption
+from sequencer.replica.executors.early_pool import EARLY_HEIGHTS, MAX_HELD_VERDICTS
+from sequencer.replica.executors.early_signer import MAX_EARLY_VERDICTS, find_early_assumption
 from sequencer.replica.executors.verdict_lists import MAX_SHARED_OUTPUTS, concerns_other_rollups
 from sequencer.testing.byzantine.executors import invert
 from tests.support.core.committee import VERIFY

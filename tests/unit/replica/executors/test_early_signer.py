@@ -8,11 +8,11 @@ from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.bundle import AtLeast, HeightWindow, Operation, OutputReference, TimeWindow
 from sequencer.replica.executors.early_signer import (
-    EARLY_HEIGHTS,
     MAX_EARLY_VERDICTS,
     MAX_EARLY_WORK,
-    MAX_UNDECIDED,
+    MAX_OWED_VERDICTS,
     MAX_UNORDERED_RUNS,
+    RUN_TICKS,
     EarlySigner,
 )
 from sequencer.replica.executors.verdict_lists import MAX_SHARED_OUTPUTS
@@ -41,11 +41,11 @@ class Executor:
         self.chain = LogHarness(self.engine, genesis=genesis)
         self.signer = EarlySigner(GAMMA)
 
-    def hear(self, *bundles):
-        return self.signer.compute_verdicts(self.engine, [signed.bundle for signed in bundles])
+    def hear(self, *bundles, answered=0):
+        return self.signer.compute_verdicts(self.engine, [signed.bundle for signed in bundles], answered)
 
     def order(self, *bundles):
-        self.signer.on_executed(self.chain.order(*bundles))
+        self.signer.on_executed(self.chain.order(*bundles), self.engine.state.tick)
 
     def sign_separate(self, count):
         return [self.chain.sign(put(GAMMA, f"k{number}")) for number in range(count)]
@@ -121,18 +121,32 @@ def test_A14q_bundle_gets_no_verdict_while_a_rival_is_undecided():
     assert [verdict.bundle_id for verdict in gamma.hear(hot, cold)] == [cold.id]
 
 
-@pytest.mark.parametrize(("undecided", "verdicts"), [(MAX_UNDECIDED, 1), (MAX_UNDECIDED + 1, 0)])
-def test_A14q_busy_executor_runs_nothing_early(undecided, verdicts):
+def test_A14q_bundle_gets_no_verdict_behind_an_unordered_rival_that_may_commit():
     gamma = Executor()
-    *waiting, new = gamma.sign_separate(undecided + 1)
+    refused = gamma.chain.sign(put(GAMMA, "hot", AtLeast("kv/never", 1)))
+    first, second, cold = (gamma.chain.sign(put(GAMMA, key)) for key in ("hot", "hot", "cold"))
+    assert [verdict.bundle_id for verdict in gamma.hear(refused, first)] == [refused.id, first.id]
+    assert [verdict.bundle_id for verdict in gamma.hear(second, cold)] == [cold.id]
+
+
+def test_A14q_bundle_whose_embedded_leg_fails_gets_no_verdict():
+    gamma = Executor()
+    assert gamma.hear(gamma.chain.sign(put(ALPHA, "a", AtLeast("kv/never", 1)), put(GAMMA, "g"))) == ()
+
+
+@pytest.mark.parametrize(("answered", "verdicts"), [(100 - MAX_OWED_VERDICTS, 1), (99 - MAX_OWED_VERDICTS, 0)])
+def test_A14q_only_the_items_that_an_executor_has_yet_to_run_make_it_busy(answered, verdicts):
+    gamma = Executor()
+    *waiting, new = gamma.sign_separate(101)
     gamma.order(*waiting)
-    assert len(gamma.hear(new)) == verdicts
+    assert len(gamma.hear(new, answered=answered)) == verdicts
+    assert gamma.signer.counters["early_skipped_busy"] == 1 - verdicts
 
 
-def test_A14q_list_has_at_most_eight_verdicts_and_no_bundle_is_run_twice():
+def test_A14q_no_bundle_is_run_twice():
     gamma = Executor()
     bundles = gamma.sign_separate(MAX_EARLY_VERDICTS + 1)
-    assert [len(gamma.hear(*bundles)) for _ in range(3)] == [MAX_EARLY_VERDICTS, 1, 0]
+    assert [len(gamma.hear(*bundles)) for _ in range(2)] == [MAX_EARLY_VERDICTS + 1, 0]
 
 
 def test_A14q_only_an_admitted_bundle_frees_its_place():
@@ -145,13 +159,14 @@ def test_A14q_only_an_admitted_bundle_frees_its_place():
     assert gamma.signer.get_bounds()["early_runs"] == (MAX_UNORDERED_RUNS, MAX_UNORDERED_RUNS)
 
 
-def test_A14q_unordered_bundles_hold_their_places_for_sixteen_heights():
+def test_A14q_unordered_bundles_hold_their_places_for_eight_ticks_however_many_blocks_there_are():
     gamma = Executor()
     _, extra = gamma.exhaust()
-    for _ in range(EARLY_HEIGHTS - 1):
-        gamma.order()
+    last_tick = gamma.engine.state.tick + RUN_TICKS - 1
+    for _ in range(100):
+        gamma.signer.on_executed(gamma.chain.order(), last_tick)
     assert gamma.hear(extra) == ()
-    gamma.order()
+    gamma.signer.on_executed(gamma.chain.order(), last_tick + 1)
     assert len(gamma.hear(extra)) == 1
 
 
