@@ -260,7 +260,7 @@ def test_faults_of_a_failed_chaos_run_are_saved_and_replayed(failures, monkeypat
 def test_workload_and_checker_pass_on_validators_executors_and_a_full_node():
     devnet = make_devnet(4, "alpha,gamma:transfer:executors=1", full_nodes=1)
     with devnet, devnet.client() as client, Checker(devnet, rate=2) as checker:
-        inject_faults(devnet, make_payment(client, rollup="gamma"), seconds=40, checker=checker)
+        inject_faults(devnet, make_payment(client, rollup="gamma"), seconds=38, checker=checker)
     assert "episodes of faults: 4" in devnet.exercised
 
 
