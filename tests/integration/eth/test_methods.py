@@ -5,6 +5,7 @@ import tarfile
 from functools import cache
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import pytest
@@ -15,6 +16,7 @@ from jsonschema import Draft201909Validator
 from sequencer.api.encoding import to_json
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, format_authorization
 from sequencer.node.rpc.eth import filters, logs
+from sequencer.node.rpc.eth.calls import CallState
 from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
@@ -204,6 +206,12 @@ async def test_call_has_its_own_gas_cap_and_an_estimate_has_that_of_a_transactio
     overrides = {"0x" + BOB.hex(): {"code": hungry}}
     assert await node.call("eth_call", call, None, overrides) == "0x"
     assert (await node.fail("eth_estimateGas", call, None, overrides))[1] == f"gas required exceeds allowance ({2**24})"
+
+
+async def test_estimate_of_a_plain_payment_runs_it_once(node: EthNode) -> None:
+    with patch.object(CallState, "try_gas", autospec=True, side_effect=CallState.try_gas) as try_gas:
+        assert await node.call("eth_estimateGas", {"from": ALICE, "to": BOB, "value": "0x1"}) == hex(21_000)
+    assert try_gas.call_count == 1
 
 
 async def test_estimates_cover_the_calldata_floor(node: EthNode) -> None:

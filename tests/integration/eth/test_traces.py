@@ -1,10 +1,12 @@
 """geth's and Parity's trace methods (specs/node/eth-rpc.md)."""
 
+import json
 from typing import Any
 
 import pytest
 
 from sequencer.api.encoding import to_hex
+from sequencer.node.rpc.eth.execution_slots import SMALL_TRACE_BYTES
 from sequencer.node.rpc.eth.tracing.debug_traces import TRACERS
 from sequencer.node.rpc.eth.tracing.recorder import NOT_RUN, UNDONE, Recorder
 from sequencer.protocol.ethereum.hashing import keccak
@@ -152,6 +154,14 @@ async def test_leg_takes_its_message_again_in_a_trace(node: EthNode) -> None:
 
     assert (trace.get("error"), trace["gasUsed"]) == (None, receipt["gasUsed"])
     assert b"hello".hex() in trace["output"]
+
+
+async def test_trace_that_outgrows_a_small_slot_is_complete(node: EthNode) -> None:
+    endless = {"stateOverrides": {to_hex(BOB): {"code": LOOP}}}
+    trace = await node.call("debug_traceCall", {"to": BOB, "gas": hex(71_000)}, "latest", endless)
+    assert len(json.dumps(trace)) > SMALL_TRACE_BYTES
+    assert trace["structLogs"][0]["gas"] == 50_000
+    assert trace["structLogs"][-1]["gas"] < 10
 
 
 async def test_traces_of_one_result_share_a_size_limit(node: EthNode, monkeypatch: pytest.MonkeyPatch) -> None:
