@@ -27,7 +27,7 @@ from sequencer.api.results.state import AccountResponse
 from sequencer.api.stream import SUBMIT_PATH
 from sequencer.protocol.codec import encode
 from sequencer.protocol.display import readable
-from sequencer.protocol.errors import DecodeError, find_cause
+from sequencer.protocol.errors import DecodeError, LocalError, find_cause
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.stored_bundles import decode_stored
@@ -98,12 +98,17 @@ async def publish_entries(
         payer: The account that signs and pays.
         entries: They are read only as fast as they are published. Reading them must not block.
         on_published: Gets each bundle in order. A repetition reports the latest ones of the earlier call again.
-        journal: Lets a further call with the same entries and this journal continue after an error or a crash.
+        journal: Lets a further call with the same entries and this journal continue after an error. Only one from
+            `PaymentJournal.open` also outlasts a crash.
 
     Raises:
         LocalError: The rollup is not a data rollup, or an entry is empty or too large.
         ClientError: As in `Client.transact`.
     """
+    if isinstance(entries, bytes | str):
+        raise LocalError("entries: expected several byte strings; put a single one into a list")
+    if not isinstance(journal, PaymentJournal | None):
+        raise LocalError("journal: expected a PaymentJournal, such as that of `with PaymentJournal.open(path)`")
     client.genesis.get_data_rollup(rollup)
     await Publisher(client, rollup, payer, pack_entries(entries), on_published, journal or PaymentJournal()).run()
 

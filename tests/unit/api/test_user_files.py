@@ -46,6 +46,7 @@ OWN_FILES = (
     "node/home/migrations/runner.py",
     "node/home/upgrades.py",
     "node/lifecycle/stop_record.py",
+    "node/monitoring/logs.py",
     "node/runtime/load.py",
     "node/store/",
     "sdk/private_rollups/keys.py",
@@ -221,5 +222,5 @@ def test_line_that_is_not_text_is_named(tmp_path, monkeypatch, chunk_bytes, data
 
 def test_endless_line_is_refused(tmp_path):
     (tmp_path / "lines").write_bytes(b"a\n" + b"b" * 9)
-    with pytest.raises(FileLimitError):
+    with pytest.raises(FileLimitError, match="line 2 "):
         list(iterate_lines(tmp_path / "lines", 8))
