@@ -5,12 +5,16 @@ The archive has the genesis of a devnet of that release, and four of its receipt
 
 import json
 import tarfile
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from sequencer import sdk
 from sequencer.cli.tracing.outcomes import describe_status
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators import samples
 from tests.support.tools import needs_node
 from tests.support.typescript import compile_package, run_node
 
@@ -42,6 +46,16 @@ def directory(tmp_path: Path) -> Path:
 def test_A21_python_sdk_reports_only_what_an_old_receipt_shows(directory: Path, name: str) -> None:
     genesis = sdk.Genesis.from_bytes((directory / "genesis.bin").read_bytes())
     receipt = sdk.verify_receipt((directory / f"{name}.receipt").read_bytes(), genesis, sdk.verify_ed25519)
+    assert describe_status(receipt.status) == STATUSES[name]
+
+
+@pytest.mark.parametrize("name", STATUSES)
+def test_A21_upgraded_client_reads_an_old_receipt_under_the_version_of_its_epoch(directory: Path, name: str) -> None:
+    old = sdk.Genesis.from_bytes((directory / "genesis.bin").read_bytes())
+    later = sdk.Genesis.from_bytes(encode(samples.make_continuation(samples.GENESIS, epoch=1_000)))
+    upgraded = replace(old, protocol_version=later.protocol_version, predecessor=later.predecessor)
+    history = SimpleNamespace(get_genesis=lambda _: old, get_committee=old.get_committee)
+    receipt = sdk.verify_receipt((directory / f"{name}.receipt").read_bytes(), upgraded, sdk.verify_ed25519, history)
     assert describe_status(receipt.status) == STATUSES[name]
 
 

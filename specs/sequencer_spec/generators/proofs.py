@@ -323,6 +323,7 @@ def _list_receipts() -> Examples:
         rules="proofs#proof-files.2",
     )
     _add_publications(examples, late)
+    _add_oversized_receipts(examples, good)
     _add_false_commits(examples, good, late)
     examples.extend(invalid=unsigned)
     all_but_chain = [f"Receipt.{field.name}" for field in fields(Receipt) if field.name != "chain"]
@@ -449,8 +450,28 @@ def _add_publications(examples: Examples, late: Receipt) -> None:
     commitments = _extend([FIRST], late.decided_after, outcome_root=_compute_root([outcome]))
     published = replace(late, chain=_certify(commitments), outcome=outcome)
     examples.accept("A commit without a verdict is published", published, rules="A21.4")
+    commitment = replace(FIRST, outcome_root=_compute_root([FALSE_COMMIT]))
+    at_once = replace(late, chain=_certify([commitment]), decided_after=0, outcome=FALSE_COMMIT)
+    examples.accept("A receipt of a lone external bundle that commits in its own block", at_once, rules="A21.4")
     forged = replace(published, outcome=FALSE_COMMIT)
     examples.reject("A publication that is changed to a commit", forged, rules="proofs#proof-files.14")
+
+
+def _add_oversized_receipts(examples: Examples, good: Receipt) -> None:
+    """Add receipts that a quorum has certified, but in which a field is at or beyond the limit of its type."""
+    rule = "proofs#proof-files.1"
+
+    def certify(status: Any, reason: str = "") -> Receipt:
+        outcome = OutcomeLeaf(IDS[SWAP], status, reason, fee=1_000)
+        chain = _certify([replace(FIRST, outcome_root=_compute_root([outcome]))])
+        return replace(good, chain=chain, outcome=outcome, outcome_path=SINGLE_PATH)
+
+    for status in (0, 3):
+        examples.reject(f"A certified outcome with the status {status}", certify(status), rules=rule)
+    examples.accept("A certified abort whose reason has 640 bytes", certify(Status.ABORT, "x" * 640), rules=rule)
+    examples.reject("A certified abort whose reason has 641 bytes", certify(Status.ABORT, "x" * 641), rules=rule)
+    chain = _certify(_extend([FIRST], added=4_096))
+    examples.reject("A receipt with a chain of 4,097 commitments", replace(good, chain=chain), rules=rule)
 
 
 def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None:

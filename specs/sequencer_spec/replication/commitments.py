@@ -61,12 +61,19 @@ def on_vote_as_follower(node: Node, peer: int, vote: CommitmentVote) -> None:
 
 
 def assemble_certificate(node: Node, vote: CommitmentVote) -> None:
-    """Form a commitment certificate if a quorum has validly signed the same commitment as this vote (E2)."""
+    """Verify a quorum's votes on this commitment, ban the forgers, and certify it if a quorum is left (E2)."""
+    commitment_votes = [signed for signed in node.epoch.signed.values() if signed.kind == SignatureKind.COMMITMENT]
+    matching = [signed for signed in commitment_votes if signed.digest == vote.digest]
+    if not node.committee.is_quorum([signed.signer for signed in matching]):
+        return
+
     signatures = {}
-    for signed in node.epoch.signed.values():
-        is_matching = signed.kind == SignatureKind.COMMITMENT and signed.digest == vote.digest
-        if is_matching and evidence.is_authentic(node, signed):
+    for signed in matching:
+        if evidence.is_authentic(node, signed):
             signatures[signed.signer] = signed.signature
+        else:
+            del node.epoch.signed[signed.kind, signed.signer, signed.number]
+            node.ban(node.committee.validators[signed.signer].id)
 
     signers = sorted(signatures)
     if node.committee.is_quorum(signers):

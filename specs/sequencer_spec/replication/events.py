@@ -283,6 +283,9 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
         case Certificate(VoteKind.FINALIZE) if message.view > node.get_parent(node.newest_header).view:
             message.verify(node.genesis.hash, node.committee)
             node.waiting_since_ms = node.waiting_since_ms or node.now_ms  # The block lacks its header.
+        case Certificate(VoteKind.NOTARIZE):
+            message.verify(node.genesis.hash, node.committee)
+            node.epoch.notarized.add(message.view)
         case SignedDigest():
             evidence.compare(node, message)
         case Batch():
@@ -408,8 +411,8 @@ def advance(node: Node) -> None:
     has_entered = epochs.enter_next_epoch(node)
     if has_entered:
         greet_all(node)
-    if node.is_lane_confirmed:
-        node.is_paused = False
+    if node.is_paused and node.is_lane_confirmed:
+        node.resume()
 
     inbox.sign_ranges(node)
     inbox.verify_votes(node)

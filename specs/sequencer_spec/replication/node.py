@@ -161,6 +161,8 @@ class EpochState:
     sharing_times_ms: dict[int, list[int]] = field(default_factory=dict)
     confirmations: set[int] = field(default_factory=set)
     """The members whose HELLOs have reported no unknown batch of the node's lane (D3b)."""
+    notarized: set[int] = field(default_factory=set)
+    """The views whose notarizations have arrived. The model gets no proposals, so it can only vote to finalize them."""
     relayed: list[bytes] = field(default_factory=list)
     """The relayed items that the node has put into its lane, and that no executed block has ordered (A14h, B4)."""
     queued: list[bytes] = field(default_factory=list)
@@ -248,7 +250,26 @@ class Node:
     def take_seat(self, epoch: Epoch) -> None:
         """Enter an epoch at startup or with a new key, and pause because the disk may be a backup (D3b)."""
         self.is_paused = True
+        self.doubted: tuple[Epoch, int] | None = None
+        """The epoch of the first quorum, and the last view there in which the key may have signed before (D3c)."""
         self.enter(epoch)
+
+    def resume(self) -> None:
+        """End the pause once a quorum has been heard (D3b), and doubt the current view and the next (D3c)."""
+        self.is_paused = False
+        view = self.get_parent(self.newest_header).view + 1
+        if (self.epoch.number, view) != (0, 1):
+            self.doubted = (self.epoch.number, view + 1)
+
+    def may_have_signed_in(self, view: int) -> bool:
+        """Return whether the key may have signed something in this view of the epoch before its start (D3c)."""
+        if self.doubted is None:
+            return False
+        epoch, last_view = self.doubted
+        if epoch == self.epoch.number:
+            return view <= last_view
+        has_later_view = any(block.header.epoch == epoch and block.header.view > last_view for block in self.stored)
+        return self.epoch.number == epoch + 1 and not has_later_view and view <= 2
 
     def enter(self, epoch: Epoch) -> None:
         """Enter an epoch with fresh state, and note whether it is known to have ended already (E5c, E6c)."""
@@ -351,6 +372,13 @@ class Node:
         """Whether the node is a member that is no observer (D1), has no alarm (E2c) and is in a live epoch (E6c)."""
         is_barred = self.is_observer or self.has_alarm or self.epoch.had_ended
         return self.index is not None and not is_barred
+
+    @property
+    def is_voting(self) -> bool:
+        """Whether the node votes in the view after that of its head, once that is notarized or times out (V11, V12)."""
+        view = self.get_parent(self.head).view + 1
+        is_withheld = view in self.epoch.notarized and self.may_have_signed_in(view)
+        return self.may_sign and not self.is_paused and not is_withheld
 
     def send(self, peer: int, *messages: Any) -> None:
         """Record the effect of sending messages to one peer, in order (G5)."""

@@ -188,6 +188,15 @@ def _(scenario: Scenario) -> None:
     _time_out_queued_swap(scenario, epsilon_known_at=25, expect="TIMEOUT:delta")
 
 
+@TIMEOUTS.case("TIMEOUT does not name a rollup that has left only an aborted bundle unanswered", "A8f.1 A41.1")
+def _(scenario: Scenario) -> None:
+    # The aborted bundle stays in the pending table for as long as its ancestor on zeta is undecided.
+    scenario.bundle(put(ZETA, "kv/b"), expect="PENDING")
+    aborted = scenario.bundle(fail(EPSILON), put(ZETA, "kv/b"), put(DELTA, "kv/b"), expect="NO:epsilon:*")
+    scenario.no(aborted, EPSILON)
+    _time_out_queued_swap(scenario, epsilon_known_at=25, expect="TIMEOUT")
+
+
 @TIMEOUTS.case("at a timeout, TIMEOUT precedes the DEP of an undecided dep", "A8f.1 A17.1 A41.1")
 def _(scenario: Scenario) -> None:
     # The two deps use none of the first ten ticks, in which they wait for a rollup that they do not touch.

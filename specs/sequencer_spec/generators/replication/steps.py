@@ -340,7 +340,7 @@ class Run:
             "announced": [tip.position for tip in node.newest_header.cut],
             "gossiped": 0,
             "responses": self._requests,
-            "voting": node.may_sign and not node.is_paused,
+            "voting": node.is_voting,
             "connections": "connections" in observed and epochs.list_connections(node),
         }
         node.sent = []
