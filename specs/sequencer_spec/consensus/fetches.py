@@ -1,6 +1,7 @@
 """To whom and when one validator sends requests for missing batches (L6b, I14).
 
-The model does not limit the number of chains, and it does not fetch ahead of the next block to deliver.
+The model limits neither the number of chains nor the requests to one peer, and it does not fetch ahead of the next
+block to deliver.
 """
 
 from collections.abc import Callable, Iterable
@@ -11,7 +12,6 @@ from sequencer_spec.peer_messages import GetBatches
 from sequencer_spec.types.block import Tip
 
 PEERS_PER_ATTEMPT = 2
-MAX_REQUESTS_PER_PEER = 8
 MAX_VOTE_ATTEMPTS = 8
 
 
@@ -25,18 +25,7 @@ class Fetch:
     due_ms: int
     sources: list[int] = field(default_factory=list)
     is_delivery: bool = False
-    is_staggered: bool = False
-    """Whether the first two sources are asked in separate attempts, because the block is old."""
     attempts: int = 0
-    asked: set[int] = field(default_factory=set)
-    """The receivers of the latest attempt."""
-
-    def list_turns(self) -> range:
-        """Return the places of the next attempt's receivers in the endless repetition of the sources (L6b)."""
-        if self.is_staggered and self.attempts < PEERS_PER_ATTEMPT:
-            return range(self.attempts, self.attempts + 1)
-        asked_pairs = self.attempts - 1 if self.is_staggered else self.attempts
-        return range(PEERS_PER_ATTEMPT * asked_pairs, PEERS_PER_ATTEMPT * (asked_pairs + 1))
 
     def add_sources(self, peers: Iterable[int]) -> None:
         """Add new peers at the end of those that the fetch asks for its batches (L6b)."""
@@ -56,8 +45,6 @@ class Fetches:
         self.host = host
         self.find_missing = find_missing
         self.running: list[Fetch] = []
-        self.last_served: dict[int, set[int]] = {}
-        """For each lane, the peers that were asked last in its latest successful fetch for delivery."""
 
     def find(self, lane: int, missing: Tip) -> Fetch | None:
         """Return the running fetch that waits for this batch, if there is one (L6)."""
@@ -66,9 +53,7 @@ class Fetches:
                 return fetch
         return None
 
-    def start(
-        self, lane: int, tip: Tip, above: int, sources: Iterable[int], due_ms: int, is_delivery: bool, is_old: bool
-    ) -> None:
+    def start(self, lane: int, tip: Tip, above: int, sources: Iterable[int], due_ms: int, is_delivery: bool) -> None:
         """Start fetching missing batches at `due_ms`, or add the sources to a fetch that waits for them (L6)."""
         self.update()
         missing = self.find_missing(lane, tip, above)
@@ -77,17 +62,10 @@ class Fetches:
 
         fetch = self.find(lane, missing)
         if fetch is None:
-            fetch = Fetch(lane, missing, above, due_ms, is_staggered=is_old)
+            fetch = Fetch(lane, missing, above, due_ms)
             self.running.append(fetch)
-        if not is_delivery:
-            fetch.is_staggered = False
-
-        peers = [peer for peer in sources if peer != self.host.index]
-        if is_delivery:
-            fetch.is_delivery = True
-            last_served = self.last_served.get(lane, set())
-            fetch.add_sources(peer for peer in peers if peer in last_served)
-        fetch.add_sources(peers)
+        fetch.is_delivery |= is_delivery
+        fetch.add_sources(peer for peer in sources if peer != self.host.index)
 
     def update(self) -> None:
         """End the fetches that have all their batches or no attempts left, and continue the others (L6b)."""
@@ -95,8 +73,6 @@ class Fetches:
             missing = self.find_missing(fetch.lane, fetch.missing, fetch.above)
             if missing is None:
                 self.running.remove(fetch)
-                if fetch.is_delivery and fetch.asked:
-                    self.last_served[fetch.lane] = fetch.asked
             elif missing != fetch.missing:
                 self.continue_from(fetch, missing)
             elif fetch.attempts >= MAX_VOTE_ATTEMPTS and not fetch.is_delivery and self.host.has_passed(fetch.due_ms):
@@ -115,11 +91,6 @@ class Fetches:
         fetch.missing = missing
         fetch.attempts = 0
 
-    def has_capacity(self, peer: int) -> bool:
-        """Return whether a further request for batches to this peer may be outstanding (L6b)."""
-        outstanding = [fetch for fetch in self.running if peer in fetch.asked and fetch.due_ms > self.host.now_ms]
-        return len(outstanding) < MAX_REQUESTS_PER_PEER
-
     def act(self) -> None:
         """Request the missing batches of every fetch whose next attempt is due (L6b)."""
         self.update()
@@ -129,13 +100,10 @@ class Fetches:
 
     def attempt(self, fetch: Fetch) -> None:
         """Request a fetch's batches from its next sources, and schedule the retry (L6b)."""
-        peers = [fetch.sources[turn % len(fetch.sources)] for turn in fetch.list_turns()]
-        fetch.asked = {peer for peer in peers if self.has_capacity(peer)}
-        if not fetch.asked:
-            return
-
+        turns = range(PEERS_PER_ATTEMPT * fetch.attempts, PEERS_PER_ATTEMPT * (fetch.attempts + 1))
+        peers = {fetch.sources[turn % len(fetch.sources)] for turn in turns}
         request = GetBatches(fetch.lane, fetch.missing.digest, low=fetch.above + 1, high=fetch.missing.position)
-        for peer in sorted(fetch.asked):
+        for peer in sorted(peers):
             self.host.send(peer, request)
 
         fetch.attempts += 1

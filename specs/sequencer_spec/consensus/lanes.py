@@ -419,24 +419,13 @@ class Lanes:
         self.late.add(index)
         self.schedule_have()
 
-    def fetch(
-        self,
-        index: int,
-        tip: Tip,
-        above: int,
-        sources: Iterable[int],
-        delay_ms: int = 0,
-        is_delivery: bool = False,
-        is_old: bool = False,
-    ) -> None:
+    def fetch(self, index: int, tip: Tip, above: int, sources: Iterable[int], is_delivery: bool = False) -> None:
         """Fetch a lane's batches, but first wait for the owner's push if it can still arrive (L6)."""
-        due_ms = self.host.now_ms + delay_ms
+        due_ms = self.host.now_ms
         pushed_position = self.lanes[index].pushed_position
         if pushed_position is not None and pushed_position < tip.position:
             due_ms += self.parameters.view_timeout_base_ms // 2
-        self.fetches.start(
-            lane=index, tip=tip, above=above, sources=sources, due_ms=due_ms, is_delivery=is_delivery, is_old=is_old
-        )
+        self.fetches.start(lane=index, tip=tip, above=above, sources=sources, due_ms=due_ms, is_delivery=is_delivery)
 
     # Storing batches
 

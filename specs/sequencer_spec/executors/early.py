@@ -1,6 +1,6 @@
 """Sign verdicts on bundles that have no block yet, and certify them as a leader (A14n, A14p).
 
-Both are optional. This model takes every opportunity that the rules allow.
+Both are optional. This model leaves out only the verdicts that would probably be stale.
 """
 
 from collections.abc import Container, Iterable, Iterator
@@ -63,8 +63,16 @@ def compute_early_verdict(state: ChainState, bundle: Bundle, rollup: RollupId) -
 
 def make_early_lists(state: ChainState, bundles: Iterable[Bundle], rollup: RollupId) -> list[VerdictList]:
     """Return the list of the early verdicts on bundles that have just passed by gossip, if there are any (A14n)."""
-    verdicts = tuple(verdict for bundle in bundles if (verdict := compute_early_verdict(state, bundle, rollup)))
-    return [VerdictList(rollup, height=0, group=0, revision=0, verdicts=verdicts)] if verdicts else []
+    verdicts = []
+    rivals: list[Access] = []
+    for bundle in bundles:
+        if (verdict := compute_early_verdict(state, bundle, rollup)) is None:
+            continue
+        access = read_access(bundle, state.rollups)[rollup]
+        if not any(_overlaps(access, rival) for rival in rivals):
+            verdicts.append(verdict)
+            rivals.append(access)
+    return [VerdictList(rollup, height=0, group=0, revision=0, verdicts=tuple(verdicts))] if verdicts else []
 
 
 def certify_early(

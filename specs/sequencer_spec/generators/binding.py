@@ -6,7 +6,8 @@ what one node does, and the documents leave some of that to its choice. Such a c
 * If the choice shows only in some outputs, the case's `binding` says which outputs to ignore.
 * If the steps themselves rely on the choice, the case is a *regression case*, and its `choice` names the reason.
 
-A case of either kind can also state `obligations`, which bind every node.
+A case of either kind can state `obligations`, which bind every node. A regression case of steps must do so, because a
+test of this node's choices alone belongs among its unit tests.
 
 Only its author makes a case a regression case, by declaring the choice. Any other case must test a requirement, with
 steps that work for every node, or its generation fails. The permitted variants in `tests/conformance/variants.py` check
@@ -54,11 +55,8 @@ _FORBIDDEN_BY = {
 """Outputs that a node is free to omit. A case tests one of these requirements only if it expects no such output."""
 
 _FREE = {
-    "answers": "I14.2",
-    "asked": "I12.1 I12.2",
     "batch": "L1b L1c L2 L2b",
     "batches": "I14.1",
-    "chunks": "",
     "epoch_changes": "",
     "fetch": "",
     "get_certificates": "",
@@ -73,7 +71,7 @@ _FREE = {
 }
 """Outputs whose time, size or recipient is a choice, with the rules that the cases observe only through them."""
 
-_UNOBSERVED = "B4.1 B4.3 H10.1 I14.3 K3.6 R2g.2 p2p#requesting-blocks.2"
+_UNOBSERVED = "B4.1 B4.3 H10.1 I12.1 I12.2 I14.2 I14.3 K3.6 R2g.2 p2p#requesting-blocks.2"
 """Further requirements that the cases observe only through a message, a ban or a delay of this node's choosing."""
 
 _SNAPSHOT_CHECKS = {"E6c.4", "E13b.1", "R2f.1", "R2g.1", "R2i.1", "messages#snapshotmanifest.1"}
@@ -81,19 +79,20 @@ _SNAPSHOT_CHECKS = {"E6c.4", "E13b.1", "R2f.1", "R2g.1", "R2i.1", "messages#snap
 
 
 class UnboundCaseError(Exception):
-    """A case cannot bind every implementation, and does not name the free choice that is the reason."""
+    """A case would bind no other implementation."""
 
     def __init__(self, handler: Handler, case: Case, problem: str) -> None:
         super().__init__(
             f"{handler.name}: the case {case.name!r} {problem}. "
-            "Make it test a requirement in any node, or declare its free choice with `rely_on` or `choice`."
+            "Make it test a requirement in any node, if necessary with `rely_on` and an obligation. "
+            "If it tests only a choice of this node, write a unit test instead."
         )
 
 
 def classify(handler: Handler, case: Case, expected: Json) -> Json:
     """Return the members of a case that say which implementations it binds, and with which part of its output.
 
-    Raise `UnboundCaseError` if the case neither tests a requirement in every node nor declares a choice.
+    Raise `UnboundCaseError` if the case binds no other node, unless it tests a small function and declares a choice.
     """
     return {"extensions": list_needed(handler, case), **_describe_binding(handler, case, expected)}
 
@@ -101,6 +100,8 @@ def classify(handler: Handler, case: Case, expected: Json) -> Json:
 def _describe_binding(handler: Handler, case: Case, expected: Json) -> dict[str, Json]:
     """Return the member `choice` or `binding` of a case in its vector file, or nothing if the whole output binds."""
     if choice := case.choice or handler.choice:
+        if handler.name.endswith("_steps") and not case.obligations:
+            raise UnboundCaseError(handler, case, f"relies on Choice.{choice.name}, and has no obligation")
         return {"choice": choice.value}
     cited = case.rules.split()
     if _read_local_ids().issuperset(cited):
@@ -151,7 +152,6 @@ class _Transcript:
             "evidence": ("signed_digest",),
             "fetches": ("fetch",),
             "links": ("commitment_certificate",),
-            "sync": ("sync_request",),
         }
         grouped = {name for group in self.observed for name in groups.get(group, ())}
         return self.outputs | self.observed | grouped | {"banned", "evidence"}

@@ -132,12 +132,6 @@ def _list_keepalive_cases() -> Iterator[Case]:
     """Yield cases with a peer that is silent or slow."""
     reply = _frame(PING, flags=ACK)
     rule = "p2p#keepalive-and-closing.1"
-    yield _case(
-        "An interval with traffic both ways needs no ping",
-        rules=rule,
-        steps=[INTERVAL, PEER_PING, INTERVAL],
-        choice=Choice.OPTIONAL_MESSAGES,
-    )
     yield _case("An interval without sending ends with a ping", rules=rule, steps=[INTERVAL, reply, INTERVAL])
     yield _case("Each interval without receiving ends with a ping", rules=rule, steps=[INTERVAL] * 3)
 

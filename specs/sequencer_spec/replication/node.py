@@ -1,6 +1,5 @@
 """The state of a node. Peers are named by id, and signers by their index in a committee."""
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -28,8 +27,6 @@ from sequencer_spec.types.primitives import Digest, Epoch, Height
 
 CONNECT_WAIT_MS = 1_000
 """The first round of state sync waits this long for all validators to connect (R2f)."""
-FIRST_PAUSE_MS = 1_000
-"""The pause after the first failed round of state sync (R2f)."""
 
 
 @dataclass(frozen=True)
@@ -93,12 +90,10 @@ class BlockSync(Rotation):
 class Download:
     """The requests for a snapshot or a large state, of which the model has one open at a time (R2f)."""
 
-    timeouts: dict[int, int]
-    """The remaining providers in the order of their turns, each with its consecutive timeouts."""
-    deadline_ms: int
+    providers: list[int]
+    """The remaining providers, in the order of their turns."""
     request: GetSnapshotChunk | GetStateNodes
     asked: int | None = None
-    timeout_ms: int = 0
 
 
 @dataclass
@@ -111,7 +106,6 @@ class StateSync:
     deadline_ms: int | None = None
     """When the wait for offers ends. It is None between rounds."""
     chosen: SnapshotManifest | None = None
-    chosen_ms: int = 0
     providers: list[int] = field(default_factory=list)
     download: Download | None = None
     chunks: list[bytes] = field(default_factory=list)
@@ -120,18 +114,12 @@ class StateSync:
 
 
 @dataclass
-class Backoff:
+class Rounds:
     """What outlasts a round of state sync (R2f)."""
 
     next_ms: int
     """The earliest start of the next round. The first also starts once all validators are connected."""
-    rounds: int = 0
-    pause_ms: int = FIRST_PAUSE_MS
-    factor: int = 1
-    """The multiplier of the waits for responses and of the deadlines."""
-    slow_until_ms: dict[int, int] = field(default_factory=dict)
-    excluded_until_ms: dict[int, int] = field(default_factory=dict)
-    offences: Counter[int] = field(default_factory=Counter)
+    count: int = 0
     replay_height: Height = 0
     """The height that an executor must execute before its own state can complete a snapshot (A49)."""
 
@@ -234,7 +222,7 @@ class Node:
         self.block_sync = BlockSync()
         self.state_sync = StateSync()
         self.epoch_sync = Rotation()
-        self.backoff = Backoff(next_ms=self.now_ms + CONNECT_WAIT_MS)
+        self.rounds = Rounds(next_ms=self.now_ms + CONNECT_WAIT_MS)
 
         self.ranges: list[InboxBody] = []
         """Those that the node has read from the L1 and not executed."""
@@ -404,8 +392,8 @@ class Node:
         self.block_sync.late.discard(peer)
         self.state_sync.awaited.discard(peer)
         self.state_sync.offers.pop(peer, None)
-        if self.state_sync.download is not None:
-            self.state_sync.download.timeouts.pop(peer, None)
+        if self.state_sync.download is not None and peer in self.state_sync.download.providers:
+            self.state_sync.download.providers.remove(peer)
         if self.epoch_sync.last == peer:
             self.epoch_sync.deadline_ms = None
 

@@ -1,7 +1,9 @@
-"""Request, verify and install a snapshot (R2f, E6c, E13b)."""
+"""Request, verify and install a snapshot (R2f, E6c, E13b).
+
+The model asks one provider at a time, and waits for it for ever. How a node outlasts slow peers is its own choice.
+"""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from hashlib import sha256
 from itertools import pairwise
 
@@ -21,7 +23,7 @@ from sequencer_spec.peer_messages import (
 from sequencer_spec.replication.inbox import drop_executed
 from sequencer_spec.replication.lane import detect_unlogged_batch
 from sequencer_spec.replication.ledger import Ledger
-from sequencer_spec.replication.node import FIRST_PAUSE_MS, Download, Node, StateSync
+from sequencer_spec.replication.node import Download, Node, StateSync
 from sequencer_spec.snapshots import Snapshot, verify_snapshot
 from sequencer_spec.state_tree import BRANCH_CHILDREN
 from sequencer_spec.types.genesis import VMS_WITH_CLIENTS, Security
@@ -37,16 +39,7 @@ from sequencer_spec.types.primitives import (
 )
 
 OFFER_TIMEOUT_MS = 2_000
-REQUEST_TIMEOUT_MS = 2_000
-MAX_TIMEOUTS = 3
-DOWNLOAD_MS = 10_000
-MS_PER_CHUNK = 500
-BLOCK_SYNC_PAUSE_MS = 2_000
-MAX_OPEN_REQUESTS = 8
-PENALTY_MS = 60_000
-MAX_EXCLUSION_MS = 3_600_000
-MAX_PAUSE_MS = 4_000
-MAX_WAIT_FACTOR = 8
+ROUND_PAUSE_MS = 1_000
 MAX_REQUESTED_NODES = 1_024
 
 
@@ -100,45 +93,39 @@ def is_needed(node: Node) -> bool:
     far_height = node.head.height + node.genesis.parameters.retain_heights
     if node.attester is not None:  # An executor needs proof that it is far behind (A49).
         proven_heights = [node.proven_height, *(change.commitment.height for change in node.changes)]
-        has_replayed = node.head.height >= node.backoff.replay_height
+        has_replayed = node.head.height >= node.rounds.replay_height
         return max(proven_heights) >= far_height and has_replayed and not is_watcher(node)
 
     far_ahead = [peer for peer, height in node.heights.items() if height >= far_height]
-    is_new_follower = node.index is None and node.backoff.rounds == 0
+    is_new_follower = node.index is None and node.rounds.count == 0
     return node.is_weak_quorum(far_ahead) or is_new_follower
 
 
 def pauses_block_sync(node: Node) -> bool:
-    """Return whether block sync waits for a running round of state sync, or for the first one to start (R2e).
-
-    Block sync resumes in parallel after a while if no weak quorum offers the chosen manifest.
-    """
-    sync = node.state_sync
-    if sync.deadline_ms is None:
-        return node.backoff.rounds == 0 and is_needed(node) and not is_pruned(node)
-    if sync.download is None or is_pruned(node) or node.is_weak_quorum(sync.providers):
-        return True
-    return not node.has_passed(sync.chosen_ms + BLOCK_SYNC_PAUSE_MS)
+    """Return whether block sync waits for a running round of state sync, or for the first one to start (R2e)."""
+    if node.state_sync.deadline_ms is None:
+        return node.rounds.count == 0 and is_needed(node) and not is_pruned(node)
+    return True
 
 
 def request_offers(node: Node) -> None:
-    """Start a round of state sync when one is due, by requesting a snapshot from all peers not excluded (R2e)."""
+    """Start a round of state sync when one is due, by requesting a snapshot from all peers (R2e)."""
     sync = node.state_sync
-    backoff = node.backoff
+    rounds = node.rounds
     if sync.deadline_ms is not None or not is_needed(node):
         return
 
     other_validators = node.committee.size if node.index is None else node.committee.size - 1
-    may_start_early = backoff.rounds == 0 and len(node.peers) >= other_validators
-    if not may_start_early and not node.has_passed(backoff.next_ms):
+    may_start_early = rounds.count == 0 and len(node.peers) >= other_validators
+    if not may_start_early and not node.has_passed(rounds.next_ms):
         return
 
-    sync.awaited = {peer for peer in node.peers if node.has_passed(backoff.excluded_until_ms.get(peer, 0))}
+    sync.awaited = set(node.peers)
     for peer in sync.awaited:
         node.send(peer, GetSnapshot(node.head.height))
     if sync.awaited:
-        sync.deadline_ms = node.now_ms + OFFER_TIMEOUT_MS * backoff.factor
-        backoff.rounds += 1
+        sync.deadline_ms = node.now_ms + OFFER_TIMEOUT_MS
+        rounds.count += 1
 
 
 def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
@@ -155,7 +142,7 @@ def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
 def verify_offers(node: Node) -> None:
     """Verify the snapshot offers whose committees are known by now, and postpone the others (E6c).
 
-    The sender of an invalid offer is banned and excluded from state sync (R2f).
+    The sender of an invalid offer is banned (R2f).
     """
     sync = node.state_sync
     for peer, manifest in list(sync.unverified.items()):
@@ -167,7 +154,7 @@ def verify_offers(node: Node) -> None:
             verify_manifest(node, manifest)
             sync.offers[peer] = manifest
         except InvalidError:
-            _exclude(node, peer)
+            node.ban(peer)
 
 
 def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
@@ -187,12 +174,8 @@ def choose_offer(node: Node) -> None:
     if sync.deadline_ms is None or sync.chosen is not None:
         return
 
-    outstanding = sync.awaited | sync.unverified.keys()
-    if outstanding:
-        if not node.has_passed(sync.deadline_ms):
-            return
-        if not node.is_weak_quorum(node.peers.keys() - outstanding):
-            _double_waits(node)
+    if (sync.awaited or sync.unverified) and not node.has_passed(sync.deadline_ms):
+        return
 
     min_distance = 1 if is_pruned(node) else node.genesis.parameters.retain_heights
     min_height = node.head.height + min_distance
@@ -202,48 +185,27 @@ def choose_offer(node: Node) -> None:
         return
 
     sync.chosen = max(useful, key=lambda manifest: rank_manifest(node, manifest))
-    sync.chosen_ms = node.now_ms
     sync.providers = sorted(peer for peer, manifest in sync.offers.items() if manifest == sync.chosen)
     _start_download(node, GetSnapshotChunk(sync.chosen.header.height, index=0))
 
 
 def rank_manifest(node: Node, manifest: SnapshotManifest) -> tuple[int, Height]:
-    """Return what makes a snapshot preferable: the power of its providers, except slow ones, then its height (R2f)."""
+    """Return what makes a snapshot preferable: the power of its providers, and then its height (R2f)."""
     providers = [peer for peer, offered in node.state_sync.offers.items() if offered == manifest]
-    counted = [peer for peer in providers if node.now_ms >= node.backoff.slow_until_ms.get(peer, 0)]
-    return node.get_power(counted), manifest.header.height
-
-
-def count_first_requests(node: Node) -> int:
-    """Return how many chunks a download starts with (R2f). The rest of the model follows only one request."""
-    sync = node.state_sync
-    return min(len(sync.chosen.chunks), len(sync.providers), MAX_OPEN_REQUESTS) if sync.chosen else 0
+    return node.get_power(providers), manifest.header.height
 
 
 def continue_download(node: Node) -> None:
-    """Request a snapshot's next part from the next provider, or end the round if the providers are too slow (R2f)."""
+    """Request a snapshot's next part from the next provider, or end the round if none is left (R2f)."""
     download = node.state_sync.download
-    backoff = node.backoff
-    if download is None:
+    if download is None or download.asked in download.providers:
         return
 
-    if download.asked in download.timeouts and node.has_passed(download.timeout_ms):
-        timeout_count = download.timeouts.pop(download.asked) + 1
-        if timeout_count < MAX_TIMEOUTS:  # The provider gets another turn after all others.
-            download.timeouts[download.asked] = timeout_count
-        download.asked = None
-
-    has_deadline = not node.is_weak_quorum(set(download.timeouts))
-    if not download.timeouts or (has_deadline and node.has_passed(download.deadline_ms)):
-        for peer in node.state_sync.providers:
-            backoff.slow_until_ms[peer] = node.now_ms + PENALTY_MS
-        _double_waits(node)
-        end_round(node)
-    elif download.asked not in download.timeouts:
-        download.asked = next(iter(download.timeouts))
-        download.timeout_ms = node.now_ms + REQUEST_TIMEOUT_MS * backoff.factor
-        node.deadlines.add(download.timeout_ms)
+    if download.providers:
+        download.asked = download.providers[0]
         node.send(download.asked, download.request)
+    else:
+        end_round(node)
 
 
 def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
@@ -263,7 +225,6 @@ def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
 
     sync.chunks.append(chunk.data)
     download.request = GetSnapshotChunk(chunk.height, chunk.index + 1)
-    download.deadline_ms += MS_PER_CHUNK * node.backoff.factor
     if len(sync.chunks) == len(manifest.chunks):
         check_download(node, manifest, download)
 
@@ -359,7 +320,7 @@ def check_download(node: Node, manifest: SnapshotManifest, download: Download) -
     except InvalidError:
         end_round(node)
         for peer in sync.providers:
-            _exclude(node, peer)
+            node.ban(peer)
         return
 
     if request is None:
@@ -368,7 +329,7 @@ def check_download(node: Node, manifest: SnapshotManifest, download: Download) -
         if sync.needed_state is None:
             install(node)
         elif not is_pruned(node):
-            node.backoff.replay_height, _ = sync.needed_state
+            node.rounds.replay_height, _ = sync.needed_state
             end_round(node)
     elif isinstance(download.request, GetStateNodes) and download.request.namespace == request.namespace:
         download.request = request
@@ -418,8 +379,8 @@ def install(node: Node) -> None:
 
     for peer, other in sync.offers.items():
         if other.header == manifest.header and other.chunks != manifest.chunks:
-            _exclude(node, peer)
-    node.backoff = replace(node.backoff, next_ms=node.now_ms, pause_ms=FIRST_PAUSE_MS, factor=1)
+            node.ban(peer)
+    node.rounds.next_ms = node.now_ms
     _continue_from(node, manifest)
 
 
@@ -451,43 +412,27 @@ def _continue_from(node: Node, manifest: SnapshotManifest) -> None:
 
 
 def end_round(node: Node) -> None:
-    """End a round of state sync, pause before the next one, and double the following pause (R2f)."""
+    """End a round of state sync, and pause before the next one (R2f)."""
     node.state_sync = StateSync()
-    backoff = node.backoff
-    backoff.next_ms = node.now_ms + backoff.pause_ms
-    backoff.pause_ms = min(2 * backoff.pause_ms, MAX_PAUSE_MS)
-    node.deadlines.add(backoff.next_ms)
-
-
-def _double_waits(node: Node) -> None:
-    """Double the waits and deadlines of state sync after a round in which the peers were too slow (R2f)."""
-    node.backoff.factor = min(2 * node.backoff.factor, MAX_WAIT_FACTOR)
+    node.rounds.next_ms = node.now_ms + ROUND_PAUSE_MS
+    node.deadlines.add(node.rounds.next_ms)
 
 
 def _start_download(node: Node, request: GetSnapshotChunk | GetStateNodes) -> None:
-    """Start to download a snapshot or a large state from the connected providers, with a new deadline (R2f)."""
+    """Start to download a snapshot or a large state from the connected providers (R2f)."""
     sync = node.state_sync
-    timeouts = {peer: 0 for peer in sync.providers if peer in sync.offers}
-    sync.download = Download(timeouts, node.now_ms + DOWNLOAD_MS * node.backoff.factor, request)
+    sync.download = Download([peer for peer in sync.providers if peer in sync.offers], request)
 
 
 def _close_request(node: Node, download: Download, peer: int, has_data: bool, is_valid: bool) -> bool:
     """Close a request for a snapshot's chunk or tree nodes, and return whether the response has valid data (R2f).
 
-    Only then does the provider get another turn. One that has sent invalid data is also excluded.
+    Only then does the provider get another turn. One that has sent invalid data is banned.
     """
-    del download.timeouts[peer]
+    download.providers.remove(peer)
     download.asked = None
     if has_data and is_valid:
-        download.timeouts[peer] = 0
+        download.providers.append(peer)
     elif has_data:
-        _exclude(node, peer)
+        node.ban(peer)
     return has_data and is_valid
-
-
-def _exclude(node: Node, peer: int) -> None:
-    """Ban a peer that has sent invalid data, and exclude it from state sync for twice as long as last time (R2f)."""
-    exclusion_ms = min(PENALTY_MS * 2 ** node.backoff.offences[peer], MAX_EXCLUSION_MS)
-    node.backoff.excluded_until_ms[peer] = node.now_ms + exclusion_ms
-    node.backoff.offences[peer] += 1
-    node.ban(peer)

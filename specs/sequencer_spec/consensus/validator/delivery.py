@@ -4,14 +4,7 @@ from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.voting import FINALIZE
-from sequencer_spec.peer_messages import SyncRequest
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock
-
-UNDELIVERED_BLOCKS = 8
-UNDELIVERED_DELAY_MS = 250
-OLD_BLOCK_MS = 1_000
-SYNC_DELAY_MS = 1_000
-SYNC_REQUEST_BLOCKS = 32
 
 
 def deliver(state: ValidatorState) -> None:
@@ -34,11 +27,9 @@ def deliver(state: ValidatorState) -> None:
 
 
 def fetch_block(state: ValidatorState, header: BlockHeader, incomplete_lanes: list[int]) -> None:
-    """Fetch the missing batches of the next block, and also request the whole block if that takes long (L6, R2)."""
+    """Fetch the missing batches of the next block (L6). The package `replication` models block sync."""
     parent = state.chain[header.height - 1]
     signers = state.finalization.signers if state.finalization else ()
-    waiting_blocks = len(state.chain) - header.height
-    delay_ms = UNDELIVERED_DELAY_MS if waiting_blocks > UNDELIVERED_BLOCKS else 0
 
     for lane in incomplete_lanes:
         announcers = sorted(state.lanes.lanes[lane].final_holders)
@@ -48,15 +39,8 @@ def fetch_block(state: ValidatorState, header: BlockHeader, incomplete_lanes: li
             tip=header.cut[lane],
             above=parent.cut[lane].position,
             sources=sources,
-            delay_ms=delay_ms,
             is_delivery=True,
-            is_old=state.host.wall_ms - header.time_ms > OLD_BLOCK_MS,
         )
-
-    blocked_since_ms = state.blocked_ms.setdefault(header.height, state.host.now_ms)
-    if state.host.has_passed(blocked_since_ms + SYNC_DELAY_MS):
-        # The package `replication` models the choice of the peer and the retries.
-        state.host.broadcast(SyncRequest(header.height, SYNC_REQUEST_BLOCKS))
 
 
 def execute(state: ValidatorState, block: FinalizedBlock) -> None:

@@ -113,8 +113,6 @@ class ValidatorState:
 
         self.lanes = Lanes(host, self.chain[-1].cut, self.chain[-1].height)
         self.detector = self.lanes.detector
-        self.blocked_ms: dict[int, int] = {}
-        """When delivery first found that the block at each height lacks batches (R2)."""
         self.certifier = Certifier(host)
         self.execute_block = execute_block
         self.executed_items: dict[int, list[spam.ExecutedItem]] = {}

@@ -106,12 +106,6 @@ def _list_cases() -> Iterator[Case]:
         steps=[_execute(height=1), _vote(peer=1), _vote(peer=2)],
     )
     yield _make_case(
-        "Votes that precede execution count",
-        "E2.1",
-        steps=[_vote(peer=1), _vote(peer=2), _execute(height=1)],
-        choice=Choice.RESOURCES,
-    )
-    yield _make_case(
         "A signed height gets a vote although it is already certified",
         "E2.1",
         steps=[_certify(height=1), _execute(height=1)],

@@ -77,8 +77,6 @@ If `observe` has "commitments":
 {type: "commitment_vote", to, height, durable}, only for the first vote at a height.
 If `observe` has "fetches":
 {type: "fetch", to, lane, low, high}, for every GetBatches.
-If `observe` has "sync":
-{type: "sync_request", height}, only for the first request of a height, whichever peer it goes to.
 If `observe` has "links":
 {type: "link_report", to, author, unreachable, needs_reports, signature}. `unreachable` has ascending indices.
 {type: "forwarded_proposal", to, view, digest}.
@@ -268,7 +266,6 @@ class Run:
             "lanes": self.report_lanes,
             "commitments": self.report_commitment,
             "fetches": self.report_fetch,
-            "sync": self.report_sync,
             "evidence": self.report_evidence,
             "links": report_links,
         }
@@ -378,12 +375,6 @@ class Run:
         if not isinstance(message, messages.GetBatches):
             return None
         return {"type": "fetch", "to": to, "lane": message.lane, "low": message.low, "high": message.high}
-
-    def report_sync(self, to: Json, message: object) -> Json:
-        """Return the report of a first request for blocks, or None."""
-        if not isinstance(message, messages.SyncRequest) or not self.is_first("sync_request", message.from_height):
-            return None
-        return {"type": "sync_request", "height": message.from_height}
 
     def report_evidence(self, to: Json, message: object) -> Json:
         """Return the report of evidence or of one half of it, or None."""

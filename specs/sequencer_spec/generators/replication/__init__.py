@@ -7,7 +7,6 @@ from sequencer_spec.generators.replication import (
     bounds,
     catch_up,
     client_rollups,
-    downloads,
     evidence,
     executors,
     followers,
@@ -42,7 +41,7 @@ def _make_handler(name: str, description: str, *modules: ModuleType) -> Handler:
 
 
 HANDLERS = [
-    _make_handler("sync_steps", DESCRIPTION, followers, catch_up, downloads),
+    _make_handler("sync_steps", DESCRIPTION, followers, catch_up),
     _make_handler("member_steps", DESCRIPTION, members, evidence, restarts, outcomes),
     _make_handler("relay_steps", DESCRIPTION, relays),
     _make_handler("submission_steps", DESCRIPTION + SUBMISSION_DESCRIPTION, submissions),

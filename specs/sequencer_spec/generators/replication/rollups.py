@@ -302,7 +302,7 @@ class RollupScenario(Scenario):
 
     def expect_verdicts(self, *, yes: Sequence[Digest] = (), no: Sequence[Digest] = ()) -> None:
         """Check the new verdicts in the published lists, or all their verdicts if none is new."""
-        published = {text for text in self._result.get("published", ()) if text.startswith("verdict")}
+        published = {text for text in self.result.get("published", ()) if text.startswith("verdict")}
         checked = (published - self._known) or published
         actual = sorted(text.rpartition(" ")[0] for text in checked)
         expected = sorted(f"verdict {to_hex(bundle[:4])} {'YES' if bundle in yes else 'NO'}" for bundle in (*yes, *no))

@@ -48,7 +48,7 @@ class Scenario(ObligationRecorder):
         self.input: Json = {"genesis": to_wire(self.genesis), "start_ms": 0, "observe": observe.split(), **options}
         self.input["steps"] = []
         self._run = Run(self.input)
-        self._result = self._run.start
+        self.result = self._run.start
         self.is_negative = False
 
     @property
@@ -71,10 +71,10 @@ class Scenario(ObligationRecorder):
     def step(self, **step: Any) -> None:
         """Add a step with these fields and perform it. A ban or an alarm makes the case negative."""
         self.input["steps"].append(step)
-        self._result = self._run.step(step) or {}
-        if self._result:
+        self.result = self._run.step(step) or {}
+        if self.result:
             self._last_result += 1
-        self.is_negative |= "banned" in self._result or "alarm" in self._result
+        self.is_negative |= "banned" in self.result or "alarm" in self.result
 
     def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> None:
         """Deliver a message from one peer or from several. The options are further fields of the step."""
@@ -143,7 +143,7 @@ class Scenario(ObligationRecorder):
 
         Each of `sent` is a glob pattern such as "sync_request 1 to 0 2". A field that must be absent is None.
         """
-        result = self._result
+        result = self.result
         actual = [f"{name} to {' '.join(map(str, peers))}" for name, peers in sorted(result["sent"].items())]
         assert len(actual) == len(sent), (sent, result)
         assert all(map(fnmatchcase, actual, sent, strict=True)), (sent, result)
@@ -173,7 +173,7 @@ class Scenario(ObligationRecorder):
 
     def expect_published(self, prefixes: list[str]) -> None:
         """Check that the descriptions of what the last step published begin with these glob patterns."""
-        actual = self._result.get("published", [])
+        actual = self.result.get("published", [])
         assert len(actual) == len(prefixes), (prefixes, actual)
         for description, prefix in zip(actual, sorted(prefixes), strict=True):
             assert fnmatchcase(description, f"{prefix}*"), actual

@@ -40,9 +40,9 @@ DESCRIPTION = """
     no time. The node is a full node, unless `validator` gives its id and `secret_key` its key.
     [bridge] `l1_key` is its L1 key. [encryption] `decryption_key` is its secret encryption key.
     [upgrades] `last_epoch` is that of U1.
-    The node is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}.
+    `trust` (E13) is {epoch, digest}.
     The other genesis validators are connected, and are named by id. A validator has their first HELLOs. The
-    peers in `offline` are not connected. With `late_keys`, a validator starts as a full node. `history` is a comment.
+    peers in `offline` are not connected.
     With `without_gossip`, the gossip of items is disabled (O7).
     `max_inline_bytes` replaces the size above which a state is large. The node downloads such states by ascending
     namespace, and requests all nodes that it knows to be missing at once, by ascending path.
@@ -50,8 +50,7 @@ DESCRIPTION = """
     or a snapshot does not change its turn. [bridge] The L1 is unreachable apart from the steps that name it.
     The steps are:
     - {from, message}: each of the peers in the list `from` sends the encoded [number, body]. In its hex digits,
-    <N> stands for N zero bytes. With `at_once`, all arrive before the node's store responds. With `if_requested`, only
-    those peers send it that the node has asked for the changes from that epoch on since the last result.
+    <N> stands for N zero bytes. With `at_once`, all arrive before the node's store responds.
     With `on_request`, the message is a SyncResponse or EpochChanges that answers the node's open request of that kind,
     whatever number it asks for. Time first passes until there is such a request, for at most 10 s. If it went to
     another peer than the one in `from`, that peer sends the message, and the two swap their ids in this `banned`.
@@ -70,11 +69,7 @@ DESCRIPTION = """
     - {flood}: {rollup, seat, secret_key, height, group, bundle, count, outputs}. For each i below `count`, a gossip
     message brings the seat's list of revision i. Its only verdict is a YES on the bundle whose assumption is i as 32
     big-endian bytes. That has `outputs` outputs, of leg 0 and with the amount 0, named o0000, o0001 and so on.
-    - {add_keys}: the operator provides the keys of a node with `late_keys`.
-    - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
-    node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
-    with `late_keys`. With `without_alarm`, it crashed just before it stored its alarm. With `as_observer`, its vote
-    log can be neither read nor written.
+    - {restart}: the node restarts, and the same peers connect but send no HELLO.
     Any step can also have `wait`, which comes last, and `observe`, which replaces that input for its result. A step
     with `merge` has no result, and its effects count towards the next one. The installation of a snapshot lasts until
     the end of a step without `merge`. Fields named `comment` are comments.
@@ -84,8 +79,6 @@ DESCRIPTION = """
     - `alarm`: true if it is raised. `banned`: the peers that the step banned, in ascending order. `evidence`: the ids
     of the evidence that the step stored. `first`: after {connect} to a member, the type of its first message on the
     votes stream. These four are omitted where they do not apply.
-    - `is_final`: if the step has `final`, a list of [view, digest], whether the node's latest HELLO names one of them
-    as its finalized block.
     - `sent`: for each message whose type is in `observe`, the ascending list of its distinct recipients. The key is the
     type and these fields, separated by spaces: hello EPOCH; sync_request FROM_HEIGHT; sync_response HEIGHT... shares
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
@@ -105,15 +98,8 @@ DESCRIPTION = """
     threshold. [staking] An accusation has the first evidence. A node that batches
     less often than every `batch_interval_ms` reports an item as soon as it is queued for the next batch.
     - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
-    - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
-    publish none observe this.
     - `exceeded`: the tables that are larger than their bounds (I11), or were so while requests were in progress.
     - `stopped`: [upgrades] whether the node refuses submissions because its last epoch has closed (U1).
-    - `answers`: the number of Batches messages that the step sent.
-    - `asked`: the ascending peers that the step asked for batches. It is observed only after 5 s in which no peer has
-    served a final batch, and the test assumes that a node tries all of its peers in that time.
-    - `chunks`: the number of chunks that the step requested. It is observed only when a download starts.
-    - `announced`: the finalized positions in the step's last HAVE. It is observed only when L4 requires one.
     - `responses`: the number of submission requests that the node has answered since the case began, with one
     status for each item (O5).
     - `voting`: whether the node has sent a vote in the view after that of its last block or base header.
@@ -126,8 +112,7 @@ SUBMISSION_DESCRIPTION = """
     They also assume two choices that the protocol leaves open. A validator batches an item whose predecessors are
     in its lane without waiting for their execution, and some cases finalize that batch. It also keeps a batched item in
     its mempool until the item has expired or its sequence number is used, so that O5 forbids a second copy.
-    Finally, they assume that items which wait for a predecessor do not delay others through gas pacing (O10), and that
-    a node publishes no item under `without_gossip`. A node that has no such setting can fail those cases and conform.
+    Finally, they assume that items which wait for a predecessor do not delay others through gas pacing (O10).
     """
 
 FLOOD_DESCRIPTION = """
@@ -137,17 +122,14 @@ FLOOD_DESCRIPTION = """
     """
 
 EXECUTOR_DESCRIPTION = """
-    The input `executor` is {rollup, seat, secret_key}, and makes the full node an executor. There are further steps:
-    - {rollup_state}: the download of A49c gives these encoded [[key, value]], or fails if the value is null.
-    - {client}: [execution-clients] this step controls a scripted client.
-    From now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
-    an error and then responds to nothing. It starts ready, and keeps its blocks when the node restarts.
+    The input `executor` is {rollup, seat, secret_key}, and makes the full node an executor.
+    [execution-clients] Its execution client is scripted. It responds at once, and keeps its blocks in a restart.
     The client runs no code. On a client rollup, a leg fails with REVERT if one of its transactions is the four bytes
     "fail", and the client's hash of every block is 32 zeros. On a geth rollup, accounts start with the nonce 0 and have
     any balance that they need, and the base fee is 1 gwei. A transaction there reverts if it has data, and an earlier
     one in the chain had the same. A block's hash is the SHA-256 of its parent's hash, its timestamp as a u64, its extra
     data and its raw transactions. That of block 0 is the SHA-256 of no bytes.
-    Results have further fields, which are omitted if they are empty:
+    Results have a further field, which is omitted if it is empty:
     - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. A list gives "list HEIGHT
     GROUP REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
     same with NO, where BUNDLE is 0x and the first 4 bytes of the id. The others are "roots HEIGHT HASH" and
@@ -155,8 +137,6 @@ EXECUTOR_DESCRIPTION = """
     [secured-rollups] There are also "assertion HEIGHT HASH" and "upload SEQUENCE MAX_PRICE CONTENT".
     CONTENT is "announcement", "assertion HASH" or "challenge INDEX HASH", with the hash of the encoded assertion. An
     upload has one part, on nonce key 0.
-    - `needs_state`: while the node waits for a download, [the lowest height of an offer that counts, the certified root
-    that it requires or null] (A49c).
     """
 
 
@@ -207,8 +187,7 @@ class Run:
         node = self.node
         result = {}
         for peer in step.get("from", ()):
-            if "if_requested" not in step or (peer, messages.GetEpochChanges(step["if_requested"])) in node.sent:
-                events.receive(node, peer, _decode(step["message"], None))
+            events.receive(node, peer, _decode(step["message"], None))
             events.advance(node)
         if (peer := step.get("disconnect", step.get("connect"))) is not None:
             node.disconnect(peer)
@@ -216,9 +195,6 @@ class Run:
             events.connect(node, step["connect"])
             if node.index is not None and not step.get("merge"):
                 result["first"] = _describe(node.sent[0][1])[0]
-        if "final" in step:
-            hello = next(message for _, message in reversed(node.sent) if isinstance(message, messages.Hello))
-            result["is_final"] = [hello.finalized_view, to_hex(hello.finalized_digest)] in step["final"]
         events.on_finalized(node, [_decode(block, FinalizedBlock) for block in step.get("finalize", ())])
         self._apply_local_events(step)
         if "from" not in step:
@@ -307,7 +283,6 @@ class Run:
         """Return the node's state and its effects since the previous result, and forget those effects."""
         node = self.node
         sent = dict[str, set[int]]()
-        needed = self.node.state_sync.needed_state
         for peer, message in node.sent:
             if isinstance(message, messages.SyncRequest):
                 # A follower's copies for a comparison do not replace the request to its source.
@@ -327,18 +302,12 @@ class Run:
                 to_hex(compute_evidence_id(evidence)) for evidence in node.evidence[self._reported_evidence :]
             ],
             "published": sorted(text for text in published if text.split()[0] in observed),
-            "needs_state": needed and [needed[0], needed[1] and to_hex(needed[1])],
         }
         named = {
             "lane": sorted(describe_item(item) for _, item in node.lane[self._reported_items :]),
             "exceeded": [],
             "batched": sum((node.epoch.number, item) in node.lane for item in self._submitted),
             "stopped": node.is_closed and node.epoch.number == node.settings.last_epoch,
-            "answers": sum(isinstance(message, messages.Batches) for _, message in node.sent),
-            "asked": sorted(node.peers) if node.waiting and node.decryption is None else [],
-            "chunks": state_sync.count_first_requests(node),
-            "announced": [tip.position for tip in node.newest_header.cut],
-            "gossiped": 0,
             "responses": self._requests,
             "voting": node.is_voting,
             "connections": "connections" in observed and epochs.list_connections(node),
