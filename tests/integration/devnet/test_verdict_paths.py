@@ -26,7 +26,7 @@ def test_trace_and_metric_agree_on_the_path_of_each_bundle(devnet: Devnet):
     devnet.delay("val0", 50)
     fast = send_swap(devnet, "gamma-0")
     assert (fast.verdict_path, fast.decided_at.height) == ("early", fast.ordered_at.height)
-    assert "signed by gamma-0\n  fast path" in str(fast)
+    assert "signed by gamma-0\n  took one block" in str(fast)
     assert send_swap(devnet, "val0").verdict_path == "missing"
     assert send_swap(devnet, "gamma-0", [sdk.TimeWindow(1, 2**60)]).verdict_path == "reads_block"
     assert count_paths(devnet, "val0") == {"early": 1, "missing": 1, "reads_block": 1}

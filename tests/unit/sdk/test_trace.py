@@ -28,12 +28,25 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
         ("alpha", "yes"),
         ("height 8", "delta", "yes", "executor-0, executor-1"),
         ("height 9", "delta", "verdict no,", "executor-0, executor-2"),
-        ("ordinary path", "waited for an earlier one"),
+        ("took 3 blocks", "waited for an earlier one"),
         ("height 9", "aborted"),
         ("delta refused condition 0 of leg 1: the amount is too low.",),
     ]
     for step, facts in zip(format_steps(receipt), expected, strict=True):
         assert all(fact in step for fact in facts), step
+
+
+@pytest.mark.parametrize(
+    ("verdict_height", "decided_height", "facts"),
+    [(7, 7, ("one block", "without waiting")), (8, 8, ("two blocks", "missed")), (7, 8, ("two blocks", "earlier one"))],
+)
+def test_heights_say_how_many_blocks_an_early_verdict_took(verdict_height, decided_height, facts) -> None:
+    certificate = replace(make_receipt().certificates[-1], height=verdict_height, accepted=True, is_early=True)
+    receipt = make_receipt(
+        verdict_path=VerdictPath.EARLY, certificates=(certificate,), decided_at=LogPosition(decided_height)
+    )
+    (step,) = (step for step in format_steps(receipt) if step.startswith("took"))
+    assert all(fact in step for fact in facts), step
 
 
 def make_receipt_without_certificates(abort_reason: str, **embedded_changes: Any) -> BundleReceiptResponse:

@@ -7,6 +7,7 @@ from functools import cache
 from sequencer.api.contracts.abis import AbiMember
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES, TIMEOUT_SENTENCES
+from sequencer.api.results.traces import DELAY_PHRASES, PATH_PHRASES
 from sequencer.node.rpc.dashboard.checksums import MAX_CHECKSUMS
 
 
@@ -15,7 +16,9 @@ def make_vocabulary_module() -> bytes:
     """Return the source of `vocabulary.js`."""
     tables: dict[str, Mapping[str, object]] = {
         "ABORT_SENTENCES": ABORT_SENTENCES,
+        "DELAY_PHRASES": DELAY_PHRASES,
         "FAILURE_PHRASES": FAILURE_PHRASES,
+        "PATH_PHRASES": {path.value: phrase for path, phrase in PATH_PHRASES.items()},
         "TIMEOUT_SENTENCES": TIMEOUT_SENTENCES,
     }
     lines = [f"export const {name} = new Map({json.dumps([*table.items()])});\n" for name, table in tables.items()]

@@ -1,4 +1,4 @@
-"""Ask all nodes of a devnet about one transaction, for the dashboard.
+"""Ask all nodes of a devnet the same question, for the dashboard.
 
 What a node holds and has heard concerns that node alone, so these reads also accept one that is behind the chain.
 """
@@ -10,9 +10,10 @@ from typing import Any
 import trio
 
 from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
 from sequencer.api.min_height import ALLOW_STALE_QUERY
 from sequencer.api.results.traces import GossipObservation
-from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.http.jsonrpc import Params
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError
@@ -29,29 +30,25 @@ async def collect_gossip(nodes: Sequence[NodeHandle], params: methods.IdParams) 
     return sorted(observations, key=lambda seen: (seen.action != "published", seen.time_ms, seen.node))
 
 
-async def find_waiting(nodes: Sequence[NodeHandle], chains: Sequence[str], params: methods.IdParams) -> dict[str, Any]:
-    """Look for a transaction that some node holds, but has seen in no block.
+async def survey(nodes: Sequence[NodeHandle], method: str, params: Params, path: str) -> dict[str, Any]:
+    """Make one read at every node, and return the `answers` by name, and the names of the `silent` nodes.
 
-    The result has the names of the `silent` nodes, and `waiting`, which is None if no other node holds it. Otherwise
-    that has the holders as `nodes`, and either a `trace`, or one of the `chains` as `rollup` with its `transaction`.
+    The answer of a node that lacks the requested object is None. A node that reports any other error counts as silent,
+    and so does a user's own node, which need not serve RPC.
     """
 
-    async def look_up(node: Endpoint) -> dict[str, Any] | None:
-        for chain in chains:
-            with suppress(ResponseError):  # Only its own nodes serve an external chain.
-                path = EVM_PATH_PREFIX + chain + ALLOW_STALE_QUERY
-                transaction = await node.call("eth_getTransactionByHash", [params.id], path)
-                if transaction is not None and transaction["blockNumber"] is None:
-                    return {"rollup": chain, "transaction": transaction}
-        trace = await node.request(methods.GET_BUNDLE_RECEIPT, params, ALLOW_STALE_QUERY)
-        return {"trace": trace} if trace.status == "pending" and trace.ordered_at is None else None
+    async def read(node: Endpoint) -> object:
+        try:
+            return await node.call(method, params, path + ALLOW_STALE_QUERY)
+        except ResponseError as error:
+            if error.code != ErrorCode.NOT_FOUND:
+                raise
+            return None
 
-    own = [node for node in nodes if not node.is_user_node]
-    answers = await _ask_all(own, look_up)
-    held = {name: answer for name, answer in sorted(answers.items()) if answer is not None}
+    answers = await _ask_all([node for node in nodes if not node.is_user_node], read)
     return {
-        "waiting": {**held[min(held)], "nodes": list(held)} if held else None,
-        "silent": [node.name for node in own if node.name not in answers],
+        "answers": {node.name: answers[node.name] for node in nodes if node.name in answers},
+        "silent": [node.name for node in nodes if node.name not in answers],
     }
 
 

@@ -71,10 +71,24 @@ def test_evm_chains(page, tmp_path):
 @needs_foundry
 def test_bridge(page, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", TOOL_PATH)
-    with open_devnet(page, tmp_path, "--validators", "1", "--rollups", "alpha", "--l1", "anvil") as (process, devnet):
+    options = ("--validators", "1", "--rollups", "alpha", "--l1", "anvil")
+    with open_devnet(page, tmp_path, *options) as (process, devnet):
         cells = page.locator("#bridge tbody tr").first.locator("td")
         expect(cells.first).to_have_text("Open")
-        process.run_json("bridge", "deposit", "alpha", "2ether", "--to", "alice")
+        deposit = process.run_json("bridge", "deposit", "alpha", "2ether", "--to", "alice")
+        search(page, deposit["id"])
+        expect(page.locator("#details h2")).to_have_text("Deposit")
+        expect(get_field(page, "Amount")).to_have_text("2 ether")
+        expect(get_field(page, "Rollup")).to_have_text("alpha")
+        get_field(page, "Recipient").get_by_role("link").click()
+        expect(get_field(page, "Name")).to_have_text("alice")
+        expect(page.locator("#details")).to_contain_text("alphaeth10,002 ether")
+        process.run_json("account", "pay", "--from", "alice", "--to", "bob", "--amount", "5")
+        # Two later checkpoints must not push the user's transactions down the list.
+        anchored = devnet.call("val0", "seq_bridgeStatus")["anchored_epochs"]
+        wait_until(lambda: devnet.call("val0", "seq_bridgeStatus")["anchored_epochs"] > anchored + 1, 90, "checkpoints")
+        for row, rollups in enumerate(("system", "alpha")):
+            expect(page.locator("#transactions tbody td:nth-child(3)").nth(row)).to_have_text(rollups)
 
         def agrees():
             # Each checkpoint changes the status, so both are read again.

@@ -1,6 +1,7 @@
 // Describes an account of the sequencer, which is an Ed25519 key with a fee balance and assets on rollups.
 
 import { addressCode, addressLink, formatNumber, html, listFields, table } from "./dom.js";
+import { formatGwei } from "./evm.js";
 import { noteFailure } from "./failures.js";
 import { call, ifNotFound } from "./rpc.js";
 
@@ -24,7 +25,7 @@ export async function describeSequencerAccount(status, address) {
     ...names.map((rollup) => call("seq_getBalances", { rollup, address }).catch((error) => error)),
   ]);
   const rows = results.flatMap(({ balances = {} }, index) =>
-    Object.entries(balances).map(([asset, amount]) => [html("span", { class: "name" }, names[index]), asset, formatAmount(amount)]));
+    Object.entries(balances).map(([asset, amount]) => [html("span", { class: "name" }, names[index]), asset, asset === "eth" ? formatGwei(amount) : formatAmount(amount)]));
   const stake = stakes.find((each) => each.account === address);
   const missing = results.flatMap((result, index) => (result instanceof Error ? noteFailure(`The balances on ${names[index]} are missing`, result) : []));
   if (!rows.length && !stake && account.fee_balance === "0" && !account.sequences.some(Boolean)) {

@@ -2,9 +2,9 @@
 
 import { addChecksums } from "./addresses.js";
 import { addressCode, code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
+import { formatGwei } from "./evm.js";
 import { call, ifNotFound } from "./rpc.js";
 
-const GWEI_PER_ETHER = 1_000_000_000n;
 const PROBLEM_LABELS = { freeze_near: "Freeze is near", inbox_stuck: "Inbox stuck", checkpoints_stuck: "Checkpoints stuck" };
 
 export async function updateBridge({ status }) {
@@ -22,7 +22,7 @@ export async function updateBridge({ status }) {
         describeState(bridge, problems),
         anchored ? [heightLink(bridge.anchored_height), `, epoch ${formatNumber(bridge.anchored_epochs - 1)}`] : "none yet",
         describeInbox(bridge),
-        `${formatEther(bridge.ether_deposited)} ether`,
+        formatGwei(bridge.ether_deposited),
         formatDuration(bridge.reader?.freezable_in_seconds),
       ]],
     ),
@@ -43,7 +43,7 @@ function describeState({ is_frozen: isFrozen, reader }, problems) {
 }
 
 function describeBackings({ backings }) {
-  const rows = Object.entries(backings).map(([rollup, gwei]) => [rollup, `${formatEther(gwei)} ether`]);
+  const rows = Object.entries(backings).map(([rollup, gwei]) => [rollup, formatGwei(gwei)]);
   return rows.length > 0 ? [table(["Attested rollup", "Deposits in the vault"], rows)] : [];
 }
 
@@ -55,11 +55,4 @@ function describeInbox({ inbox_count: executed, reader }) {
 function formatDuration(seconds) {
   if (seconds === null || seconds === undefined) return "-";
   return seconds >= 3600 ? `${(seconds / 3600).toFixed(1)} h` : `${formatNumber(seconds)} s`;
-}
-
-/** Amounts are decimal strings, because they can exceed the precision of a number. */
-function formatEther(text) {
-  const gwei = BigInt(text);
-  const fraction = (gwei % GWEI_PER_ETHER).toString().padStart(9, "0").replace(/0+$/, "");
-  return (gwei / GWEI_PER_ETHER).toLocaleString("en-US") + (fraction && `.${fraction}`);
 }

@@ -53,6 +53,9 @@ export function readTransactions(block) {
     .map((result) => ({ ...result, height: block.height, isDecrypted: result.index < block.plaintext_count, rollups: [...(rollupsById.get(result.id) ?? [])] }));
 }
 
+/** Returns whether a transaction only records an event of the L1, such as a checkpoint. A user's system item pays a fee. */
+const isNotice = ({ status, rollups, fee }) => status === "committed" && !rollups.length && !Number(fee);
+
 /** Returns a block's decisions on the bundles that earlier blocks have ordered, as {id, status, reason}. */
 export function readDecisions(block) {
   const admitted = new Set(block.results.filter(({ status }) => status !== "inadmissible").map(({ id }) => id));
@@ -74,14 +77,17 @@ export class Chain {
   /** The results of seq_status and seq_validators. */
   status;
   committee;
-  /** The stakes from seq_getStakes, and on a devnet the result of cluster_status. */
+  /** The stakes from seq_getStakes, and on a devnet the results of cluster_status and seq_getDirectory. */
   stakes = [];
   cluster;
+  directory;
   /** The URL under which tools reach a node. */
   nodeUrl;
   /** The last height that was read, and the local time at which it last grew. */
   height = 0;
   advancedAt = performance.now();
+  /** How long after `advancedAt` the node was last asked and had no new block. A late poll does not raise it. */
+  quietMs = 0;
   /** Whether the node has certified a block since the page was loaded. Until then, its chain may have stopped long ago. */
   hasAdvanced = false;
   /** The result of seq_votes. */
@@ -105,6 +111,7 @@ export class Chain {
 
   /** Reads the status and the next page of blocks. */
   async update() {
+    const askedAt = performance.now();
     const status = await call("seq_status");
     if (this.status && this.status.genesis_hash !== status.genesis_hash) location.reload();
     // The epoch can end between these calls, and views and indices mean something only within one.
@@ -116,6 +123,7 @@ export class Chain {
     const last = Math.min(status.height, status.certified_height);
     const next = this.height + 1;
     const from = Math.max(next, status.oldest_height, last - MAX_CATCH_UP_BLOCKS);
+    this.quietMs = from > last ? askedAt - this.advancedAt : 0;
     if (from > last) return;
     if (from > next) await this.#skipTo(from);
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
@@ -198,6 +206,11 @@ export class Chain {
     while (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
   }
 
+  /** Reads the seats of the executors, which change only between epochs. */
+  async updateDirectory() {
+    if (this.directory?.epoch !== this.status.epoch) this.directory = await call("seq_getDirectory");
+  }
+
   async updateLatency() {
     const previous = this.#histogram;
     const current = { node: this.status?.name, ...(await readHistogram("sequencer_block_latency_seconds")) };
@@ -212,7 +225,7 @@ export class Chain {
     const encryptedIds = new Set(block.committed_encrypted_ids);
     const outcomes = block.outcomes.filter(({ id }) => !encryptedIds.has(id));
     // The log can have many copies of a bundle, but at most one is admitted (A6).
-    const transactions = readTransactions(block).filter(({ id, status }) => status !== "inadmissible" && !encryptedIds.has(id));
+    const transactions = readTransactions(block).filter((each) => each.status !== "inadmissible" && !encryptedIds.has(each.id) && !isNotice(each));
     const onChains = transactions.filter((transaction) => ranOnChains(this.status, transaction));
     const isReverted = onChains.length > 0 && (await isDiscarded(this.status, onChains[0]));
     const { height, epoch, view } = block;

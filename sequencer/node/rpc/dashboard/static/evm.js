@@ -27,6 +27,8 @@ function formatUnits(quantity, decimals, unit) {
   return `${formatNumber(amount / scale)}${fraction} ${unit}`;
 }
 const formatEther = (wei) => formatUnits(wei, 18, "ether");
+/** The sequencer counts ether in gwei. */
+export const formatGwei = (gwei) => formatUnits(gwei, 9, "ether");
 
 function listTransactions(name, transactions, receipts) {
   const rows = transactions.map(({ hash, blockNumber, from, to, value }, index) => [

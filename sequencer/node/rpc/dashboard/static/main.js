@@ -75,5 +75,7 @@ followCard("epochs", updateEpochs, BLOCKS_POLL_MS);
 followCard("bridge", updateBridge);
 followCard("security", updateSecurity);
 followCard("solvency", updateSolvency);
+// A node that is behind refuses, and is asked again.
+if (hasControls) repeat(() => chain.updateDirectory().catch(() => {}), CARD_POLL_MS);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
 repeat(() => chain.updateLatency().catch(() => {}), CARD_POLL_MS);

@@ -8,6 +8,8 @@ import { code, formatNumber, html, note, render, statusLabel, table } from "./do
 import { describeStake } from "./staking.js";
 
 export const SLOW_SECONDS = 5;
+/** By this time after the last block, a punctual poll has shown whether the chain is slow. */
+const LATE_SECONDS = SLOW_SECONDS + 2;
 /** Healthy nodes differ by a few blocks, because their answers are not simultaneous. */
 const MAX_LAG_BLOCKS = 5;
 /** An executor whose rollup is idle receives its blocks in groups. */
@@ -147,13 +149,28 @@ function listObjections({ status, views, committee }) {
   return [...byLeader.values()];
 }
 
+/** Returns a sentence for each rollup that has lost its majority of executors. Only a devnet knows their states. */
+function describeLostMajorities(directory, nodes) {
+  return (directory?.rollups ?? []).flatMap(({ name, seats }) => {
+    const own = nodes.filter(({ rollup }) => rollup === name);
+    const down = own.filter(({ state, status }) => state !== "running" || status?.problems.no_peers);
+    // A node that is down cannot say whether it has a seat, so it accounts only for a seat that no working node has.
+    const working = new Set(own.filter((node) => !down.includes(node) && Number.isInteger(node.status?.seat)).map(({ status }) => status.seat));
+    const lost = Math.min(down.length, seats.length - working.size);
+    const threshold = Math.ceil(seats.length / 2);
+    if (seats.length - lost >= threshold) return [];
+    return seats.length > 1 ? `${name} needs ${threshold} of its ${seats.length} executors.` : `${name} needs its executor.`;
+  });
+}
+
 /** Names the faults, and then what they do not explain. The list below the nodes has the whole reports. */
-function describeTrouble({ status, cluster }, nodes, troubled) {
+function describeTrouble({ status, cluster, directory }, nodes, troubled) {
   const conditions = groupNames(troubled.filter(({ isExplained }) => !isExplained), ({ condition }) => condition);
   const suspended = status.rollups.filter((rollup) => rollup.is_suspended).map(({ name }) => name);
   return [
     ...(cluster?.summary ?? []),
     ...conditions.map(({ names, condition }) => `${joinNames(names)} ${names.length > 1 ? "are" : "is"} ${condition}.`),
+    ...describeLostMajorities(directory, nodes),
     status.halt_reason && `Leaders propose only empty blocks: ${status.halt_reason}.`,
     suspended.length && `Bundles on ${joinNames(suspended)} abort because the executors let one time out.`,
     listReports(nodes).some(({ isExplained }) => !isExplained) && "See the reports under Nodes.",
@@ -162,20 +179,23 @@ function describeTrouble({ status, cluster }, nodes, troubled) {
 
 /** The page follows the most advanced node, so the network is live as long as that node advances. */
 function summarize(chain, nodes) {
-  const { status, committee, advancedAt, hasAdvanced } = chain;
+  const { status, committee, advancedAt, hasAdvanced, quietMs } = chain;
   if (!status.problems) return ["slow", "Connecting", ""];
   const troubled = nodes.filter(({ tone }) => !["healthy", "unknown"].includes(tone));
   const details = describeTrouble(chain, nodes, troubled);
-  const isWaiting = performance.now() - advancedAt > 1000 * SLOW_SECONDS;
+  const isWaiting = quietMs > 1000 * SLOW_SECONDS;
+  const troubledPower = troubled.reduce((sum, { member }) => sum + Number(member?.power ?? 0), 0);
+  const lacksQuorum = committee.total_power - troubledPower < committee.quorum_power;
   const alarmed = nodes.find((node) => node.status?.alarm);
   if (alarmed) return ["unhealthy", "Alarm", `${alarmed.name} has detected a safety violation: ${alarmed.status.alarm}`];
   const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
-  if ("stalled" in status.problems || (isWaiting && troubled.length)) return ["unhealthy", "Stalled", `${details} ${quorum}`];
+  if ("stalled" in status.problems || (isWaiting && lacksQuorum)) return ["unhealthy", "Stalled", `${details} ${quorum}`];
   const voters = nodes.filter((node) => node.member && node.state === "running" && node.status);
   if (voters.length && voters.every((node) => "no_quorum" in node.status.problems)) {
     return ["unhealthy", "No quorum", `${details} ${quorum}`];
   }
   if (isWaiting) return ["slow", "Waiting", `${details} No block has been certified for ${SLOW_SECONDS} s.`];
-  if (!hasAdvanced) return ["slow", "Connecting", details];
+  // If the page itself is late, it does not know whether blocks are being made.
+  if (!hasAdvanced || performance.now() - advancedAt > 1000 * LATE_SECONDS) return ["slow", "Connecting", details];
   return [details ? "slow" : "healthy", "Live", details || "Blocks are being finalized and certified."];
 }

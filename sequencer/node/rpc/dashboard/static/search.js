@@ -1,10 +1,11 @@
 // Shows the address, block or transaction that the URL's fragment names, so that every result has a link.
 
 import { loadSignatures, showCustomError } from "./abi.js";
+import { askAllNodes, nameNodes, noteElsewhere, reportAbsence } from "./absence.js";
 import { accountLink, describeSequencerAccount, listNamedAccounts } from "./account.js";
 import { addChecksums, Mistyped, verifyChecksum } from "./addresses.js";
 import { readDecisions, readTransactions } from "./chain.js";
-import { hasControls } from "./controls.js";
+import { describeDeposit } from "./deposit.js";
 import { addressCode, code, formatNumber, hashLink, html, listFields, note, noteOmitted, render, searchUrl, shortened, statusLabel, table } from "./dom.js";
 import { blockLink, describeAccount, describeAttempt, describeEvmBlock, describeEvmTransaction, describeWaitingTransaction, listAllChains, listChains } from "./evm.js";
 import { noteFailure } from "./failures.js";
@@ -91,7 +92,7 @@ function describeError(error) {
   return error instanceof NotFound ? ["Not found", error.message] : ["Unavailable", noteFailure("The request failed", error)];
 }
 
-/** Returns a title followed by the content, or a `Redirect`. Throws a `NotFound` that explains why there is no result. */
+/** Returns a title followed by the content, or a `Redirect`. Throws a `NotFound` if the query can name nothing. */
 async function find(chain, query, showPartial) {
   await verifyChecksum(query);
   const status = chain.status ?? (await call("seq_status"));
@@ -99,7 +100,7 @@ async function find(chain, query, showPartial) {
   const text = query.toLowerCase().replace(/(?<=\d),(?=\d{3}\b)/g, ""); // The page groups the digits of numbers.
   if (/^\d{1,15}$/.test(text)) return findHeight(chain, names, Number(text));
   const [, name, number] = text.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
-  if (name) return findEvmBlock(names, name, number);
+  if (name) return findEvmBlock(chain, listChains(status), name, number);
   const digits = text.match(/^(?:0x)?([0-9a-f]{4,64})(?:…|\.\.\.)?$/)?.[1];
   if (digits) return findHex(chain, status, `0x${digits}`, showPartial);
   const account = (await listNamedAccounts()).find((each) => each.name === text);
@@ -112,10 +113,17 @@ async function find(chain, query, showPartial) {
 async function findHex(chain, status, hex, showPartial) {
   if (hex.length === ETHEREUM_ADDRESS_LENGTH) return findAddress(status, hex, showPartial);
   if (hex.length === HASH_LENGTH) return findHash(chain, status, hex);
-  const [stored, named] = await Promise.all([call("seq_findIds", { prefix: hex }), listNamedAccounts()]);
-  const known = [...stored, ...shortened, ...chain.heightsByDigest.keys(), ...named.map(({ address }) => address)];
+  const [own, named, { found, silent }] = await Promise.all([
+    call("seq_findIds", { prefix: hex }).catch((error) => error),
+    listNamedAccounts().catch((error) => error),
+    askAllNodes(chain, [{ method: "seq_findIds", params: [hex] }]),
+  ]);
+  const failure = [own, named].find((answer) => answer instanceof Error);
+  const local = failure ? [] : [...own, ...named.map(({ address }) => address)];
+  const known = [...local, ...found.flatMap(({ result }) => result), ...shortened, ...chain.heightsByDigest.keys()];
   const matches = [...new Set(known.filter((each) => each.startsWith(hex)))];
-  if (!matches.length) throw new NotFound(`The node has no id that starts with ${hex}. Enter an address in full.`);
+  if (!matches.length && failure) throw failure;
+  if (!matches.length) return reportAbsence(`No known id starts with ${hex}. Enter an address in full.`, silent);
   if (matches.length === 1) return new Redirect(matches[0]);
   const links = matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, html("a", { href: searchUrl(match) }, code(match))));
   return ["Several matches", links, note("There may be others. Enter more digits to narrow the search.")];
@@ -126,15 +134,24 @@ async function findHeight(chain, names, height) {
   const links = names.map((name, index) => [index > 0 && ", ", blockLink(name, height, `${name} ${height}`)]);
   const hint = names.length > 0 && note("EVM chains number their blocks separately: ", links, ".");
   if (height === 0) return ["Not found", "The first block of the sequencer has height 1.", hint];
-  const found = await describeBlock(chain, height).catch((error) => ifNotFound(["Not found", error.message])(error));
-  return [...found, hint];
+  const read = { method: "seq_getBlock", params: [height] };
+  return [...(await describeBlock(chain, height).catch((error) => findBlockElsewhere(chain, `Sequencer block ${height}`, read, error))), hint];
 }
 
-async function findEvmBlock(names, name, number) {
-  if (!names.includes(name)) throw new NotFound(`“${name}” is not an embedded EVM rollup. This network has ${names.join(", ") || "none"}.`);
-  const found = await describeEvmBlock(name, number === "latest" ? number : Number(number));
-  if (!found) throw new NotFound(`${name} has no block ${number} yet.`);
-  return found;
+async function findEvmBlock(chain, chains, name, number) {
+  const rollup = chains.find((each) => each.name === name);
+  if (!rollup) throw new NotFound(`“${name}” is not an embedded EVM rollup. This network has ${chains.map((each) => each.name).join(", ") || "none"}.`);
+  const isLatest = number === "latest";
+  const read = { method: "eth_getBlockByNumber", params: [isLatest ? number : `0x${Number(number).toString(16)}`, false], rollup };
+  const askOthers = (error) => findBlockElsewhere(chain, `Block ${number} of ${name}`, read, error);
+  return describeEvmBlock(name, isLatest ? number : Number(number)).then((found) => found ?? askOthers(new NotFound(`The node has no block ${number} of ${name}.`)), askOthers);
+}
+
+/** `error` says why the page's node has not shown the block. */
+async function findBlockElsewhere(chain, title, read, error) {
+  if (!(error instanceof NotFound)) throw error;
+  const { found, silent } = await askAllNodes(chain, [read]);
+  return found.length ? [title, noteElsewhere(found)] : reportAbsence(error.message, silent);
 }
 
 /** Describes an address on all chains. While one is slow to answer, `showPartial` receives the others. */
@@ -150,26 +167,44 @@ async function findAddress(status, address, showPartial) {
   return ["Address", addressCode(address), sections];
 }
 
-/** A transaction that is in no block yet may be at any node, so a devnet's page also asks the others. */
+/** Asks the page's node, and then all nodes. Only the second answers can show that the hash is absent. */
 async function findHash(chain, status, hash) {
-  const [found] = await Promise.allSettled([findOnNode(chain, status, hash)]);
-  if (found.value) return found.value;
-  const { waiting, silent } = hasControls ? await call("cluster_waiting", { id: hash }) : { silent: [] };
-  if (waiting) return describeWaiting(status, waiting);
+  const [own] = await Promise.allSettled([findOnNode(chain, status, hash)]);
+  if (own.value) return own.value;
+  const { found, silent } = await askAllNodes(chain, [
+    { method: "seq_getBundleReceipt", params: [hash] },
+    ...listAllChains(status).map((rollup) => ({ method: "eth_getTransactionByHash", params: [hash], rollup })),
+    ...listChains(status).map((rollup) => ({ method: "eth_getBlockByHash", params: [hash, false], rollup })),
+  ]);
+  if (found.length) return describeFinds(status, found);
   if (chain.listWaiting().some(({ id }) => id === hash)) return ["Bundle", "The devnet is sending this bundle, and no node that answers has it yet."];
-  if (found.reason) throw found.reason;
+  if (own.reason) throw own.reason;
   const account = await describeSequencerAccount(status, hash);
-  if (account) return account;
-  const absence = `The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`;
-  if (silent.length) return ["Unknown", absence, note(`A transaction may be waiting at a node that does not answer: ${silent.join(", ")}.`)];
-  throw new NotFound(absence);
+  return account ?? reportAbsence(`No transaction, block or funded account ${hash} is known. Search for older blocks of the sequencer by height.`, silent);
 }
 
-/** Describes what `cluster_waiting` has found. */
-async function describeWaiting(status, { nodes, trace, rollup, transaction }) {
-  const found = trace ? await describeTransaction(listChains(status), trace) : [`Transaction on ${rollup}`, describeWaitingTransaction(transaction)];
-  return [...found, note(`It is waiting at ${nodes.join(", ")}.`)];
+/** Describes the latest stage at which any node has seen a hash. */
+async function describeFinds(status, found) {
+  const traces = found.filter(({ rollup }) => !rollup);
+  const ordered = traces.filter(({ result }) => result.ordered_at && result.status !== "inadmissible");
+  const reporter = ordered.find(({ result }) => result.decided_at) ?? ordered[0];
+  if (reporter && !mayBeDiscarded(status, reporter.result)) return describeReport(status, reporter);
+  const onChains = found.filter(({ rollup }) => rollup);
+  const included = onChains.filter(({ result }) => result.blockNumber !== null);
+  if (included.length) return [`${included[0].result.transactions ? "Block" : "Transaction"} on ${included[0].rollup.name}`, noteElsewhere(included)];
+  const noteHolders = (holders) => note(`It is waiting at ${nameNodes(holders)}.`);
+  if (onChains.length) return [`Transaction on ${onChains[0].rollup.name}`, describeWaitingTransaction(onChains[0].result), noteHolders(onChains)];
+  if (reporter) return ["Unknown", "A block has ordered this transaction, but evm_revert or a reset may have discarded it."];
+  const held = traces.filter(({ result }) => result.status === "pending");
+  return held.length ? [...(await describeTransaction(status, listChains(status), held[0].result)), noteHolders(held)] : describeReport(status, traces[0]);
 }
+
+async function describeReport(status, { node, result }) {
+  return [...(await describeTransaction(status, listChains(status), result)), note(`This is the report of ${node}.`)];
+}
+
+/** The sequencer's log keeps the outcome of a transaction whose EVM block is gone. */
+const mayBeDiscarded = (status, receipt) => status.revert_count && receipt.decided_at && receipt.legs?.[0]?.signer.length === ETHEREUM_ADDRESS_LENGTH;
 
 /** Returns null if the page's node has no transaction or block with this hash. */
 async function findOnNode(chain, status, hash) {
@@ -182,14 +217,13 @@ async function findOnNode(chain, status, hash) {
   await loadSignatures();
   // This method also finds a bundle by the hash of a leg or of a system transaction.
   const report = status.rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
-  if (report?.wrapperId) return describeTransaction(listAllChains(status), await fetchTrace(report.wrapperId), report);
+  if (report?.wrapperId) return describeTransaction(status, listAllChains(status), await fetchTrace(report.wrapperId), report);
   const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
   const receipt = await fetchTrace(report?.bundleHash ?? hash);
-  // The sequencer's log keeps the outcome of a transaction whose EVM block is gone.
-  if (!report && status.revert_count && receipt.decided_at && receipt.legs?.[0]?.signer.length === ETHEREUM_ADDRESS_LENGTH) {
+  if (!report && mayBeDiscarded(status, receipt)) {
     return ["Discarded", `evm_revert or a reset has discarded the transaction ${hash}, so it has no effect.`];
   }
-  if (receipt.status !== "unknown" && !isSystem) return describeTransaction(chains, receipt, report);
+  if (receipt.status !== "unknown" && !isSystem) return describeTransaction(status, chains, receipt, report);
   for (const { name } of chains) {
     const block = await describeEvmBlock(name, hash);
     if (block) return block;
@@ -245,11 +279,13 @@ function listDecisions(decisions) {
   return rows.length > 0 && [heading, table(["Id", "Outcome"], rows), noteOmitted(rows.length, decisions.length, "decisions")];
 }
 
-async function describeTransaction(chains, receipt, report) {
+async function describeTransaction(nodeStatus, chains, receipt, report) {
+  const deposit = await describeDeposit(nodeStatus, receipt);
   const failedChain = await findFailedChain(chains, receipt);
   const isPending = receipt.status === "pending";
   const fields = listFields({
     Id: code(report?.bundleHash ?? receipt.id),
+    ...deposit?.fields,
     Wrapper: report?.wrapperId && report.wrapperId !== report.bundleHash && code(report.wrapperId),
     Status: [statusLabel(describeStatus(receipt)), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
@@ -262,7 +298,7 @@ async function describeTransaction(chains, receipt, report) {
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
   const trace = await describeTrace(receipt);
-  const title = receipt.is_encrypted ? "Encrypted bundle" : receipt.legs?.length > 1 ? "Bundle" : "Transaction";
+  const title = deposit?.title ?? (receipt.is_encrypted ? "Encrypted bundle" : receipt.legs?.length > 1 ? "Bundle" : "Transaction");
   return [title, fields, trace, await describeLegs(chains, receipt, report?.legs ?? [])];
 }
 

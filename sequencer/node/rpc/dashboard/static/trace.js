@@ -4,18 +4,7 @@ import { hasControls } from "./controls.js";
 import { code, heightLink, html, searchUrl, statusLabel } from "./dom.js";
 import { describeFailure } from "./reasons.js";
 import { call } from "./rpc.js";
-
-const PATHS = {
-  early: "fast: the executors signed early, without waiting for its block",
-  rollup_kind: "ordinary: one of its rollups is of a kind that takes no early verdicts",
-  encrypted: "ordinary: it was encrypted until it was ordered",
-  input: "ordinary: a leg on an external rollup takes a value from another rollup",
-  reads_block: "ordinary: a leg on an external rollup has a send, or a window of time or height",
-  large: "ordinary: it is too large for an early verdict",
-  conflict: "ordinary: it waited for an earlier bundle with the same keys",
-  stale: "ordinary: an early verdict did not count, because its keys may have changed",
-  missing: "ordinary: no early verdict reached the log in time",
-};
+import { DELAY_PHRASES, PATH_PHRASES } from "./vocabulary.js";
 
 const step = (name, ...content) => html("li", {}, html("b", {}, name), " ", html("span", {}, content));
 
@@ -61,9 +50,17 @@ export async function describeTrace(receipt) {
     ordered && step("Order", `index ${ordered.index} at height `, heightLink(ordered.height), author && `, in a batch of ${author}`),
     [...embedded.values()].map((leg) => step("Verdict", describeVerdict(leg), ", computed by the validators")),
     receipt.certificates.map(describeCertificate),
-    receipt.verdict_path && step("Path", PATHS[receipt.verdict_path]),
+    receipt.verdict_path && step("Path", describePath(receipt)),
     decided && step("Decision", statusLabel(describeStatus(receipt)), " at height ", heightLink(decided.height)),
   );
+}
+
+/** Says how many blocks a decided bundle took, and why. */
+function describePath({ verdict_path: path, ordered_at: ordered, decided_at: decided, certificates }) {
+  const count = decided.height - ordered.height + 1;
+  const isLate = certificates.some(({ accepted, height }) => accepted && height > ordered.height);
+  const cause = path === "early" && count > 1 ? DELAY_PHRASES.get(isLate ? "verdict" : "bundle") : PATH_PHRASES.get(path);
+  return `${{ 1: "one block", 2: "two blocks" }[count] ?? `${count} blocks`}: ${cause}`;
 }
 
 function describeGossip([first, ...later]) {
