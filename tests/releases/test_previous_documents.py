@@ -108,10 +108,13 @@ def open_document(path: str) -> list[Step]:
 
 @pytest.mark.usefixtures("no_engine")
 def test_commands_print_what_the_previous_readme_shows(reader: Terminal) -> None:
-    # The introduction only shows the command that the quick start repeats, and that which runs the tests.
-    reader.pending = [step for step in open_document("README.md") if step.section != "Shared sequencer"]
+    # The introduction's other commands install uv and run the tests.
+    steps = open_document("README.md")
+    start = next(step for step in steps if step.is_in("sequencer devnet"))
+    later = [step for step in steps if step.section != "Shared sequencer" and step.command != start.command]
+    reader.pending = [start, *later]
     devnet = reader.run("sequencer devnet")
-    reader.follow("Quick start")
+    reader.follow()
     reader.stop(devnet)
     reader.check_finished()
 

@@ -22,7 +22,7 @@ SWAP = "docs/examples/bundles/swap.json"
 
 @pytest.mark.release
 @pytest.mark.timeout(600)
-@pytest.mark.guide("README", "Quick start")
+@pytest.mark.guide("README", "sequencer devnet", "swap.json", "account balance", "bundle trace")
 def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Terminal) -> None:
     terminal.start_pruned_devnet()
     devnet = Devnet.attach()
@@ -32,12 +32,11 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
         sale["legs"][1]["conditions"][0]["nonce"] = sales - 1  # Bob sells once per nonce.
         Path("sale.json").write_text(json.dumps(sale))
         fault(validator)
-        terminal.pending = list_steps("README", "Quick start")[1:]
-        terminal.run("swap.json", replace={SWAP: "sale.json"})
-        terminal.run("swap.json", replace={SWAP: "sale.json"})
+        terminal.pending = list_steps("README", "swap.json", "account balance", "bundle trace")
+        for _ in range(3):
+            terminal.run("swap.json", replace={SWAP: "sale.json"})
         terminal.run("bundle trace", replace={"is 0": f"is {sales - 1}", "0, got 1": f"{sales - 1}, got {sales}"})
         terminal.run("account balance", replace={"999993": 10**6 - 7 * sales, "1000009": 10**6 + 9 * sales})
-        assert terminal.enter("sequencer bundle send sale.json", code=1)["status"] == "aborted"
         devnet.heal()
         devnet.wait_until_synced(validator, devnet.validators, WAIT_SECONDS)
 
