@@ -13,6 +13,13 @@ Each package imports only from those listed after it:
     vm          what a leg does on one rollup
     protocol    the objects that are signed, hashed and sent
 
+The core has four parts, through which a bundle passes in this order:
+
+    gossip      spreads transactions between peers: the package `p2p`, and `node/peers`
+    ordering    puts them into batches, and agrees on their order by BFT consensus: `ordering`
+    atomicity   commits each bundle on all of its rollups or on none: `execution/atomicity`
+    executors   run the legs of external rollups, and sign the verdicts that atomicity needs: `replica/executors`
+
 Each package's docstring defines the terms that it introduces, beginning with `protocol`. See docs/architecture.md.
 """
 
