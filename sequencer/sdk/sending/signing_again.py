@@ -9,9 +9,10 @@ number of attempts, there is therefore only one if that could worsen her terms.
 """
 
 import math
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import NamedTuple, TypeAlias
 
 import anyio
 
@@ -43,8 +44,55 @@ def check_attempts(attempts: int | None) -> None:
         raise LocalError(f"attempts: must be a whole number of at least 1, or None for the default, not {attempts!r}")
 
 
+@dataclass(frozen=True)
+class AttemptTerms:
+    """What the caller's limits and the earlier attempts allow the next attempt."""
+
+    total_seconds: float
+    total_price: int | None
+    """The caller's `max_price`, if she has set one."""
+    entry: JournalEntry | None
+    earlier: tuple[Attempt, ...]
+    deadline: float = math.inf
+    """When the caller's time ends. That time starts with the first submission."""
+    sequence: int | None = None
+    """The sequence number that directly follows the previous attempt, if this run has made one."""
+
+    @property
+    def seconds(self) -> float:
+        """The time that is left."""
+        return min(self.total_seconds, self.deadline - anyio.current_time())
+
+    @property
+    def max_price(self) -> int | None:
+        """What the earlier attempts have left of the caller's `max_price`, if she has set one."""
+        return None if self.total_price is None else self.total_price - sum(attempt.price for attempt in self.earlier)
+
+    def check_order(self, sequence: int) -> None:
+        """Raise `LocalError` unless an attempt with this sequence number would directly follow the previous one.
+
+        All commands of a payer use one nonce key, so its user can rely on their order.
+        """
+        if self.sequence not in (None, sequence):
+            raise LocalError("another attempt would run after a later transaction of its nonce key")
+
+
+class SignedAttempt(NamedTuple):
+    """An attempt that no node has seen yet."""
+
+    submission: Submission
+    bundle: Bundle | None
+    """None if it must not be signed again, for example because it is encrypted or the caller has fixed its order."""
+    send: Callable[[], Awaitable[VerifiedReceipt]]
+    """Starts the submission, and returns its receipt."""
+
+
+SignAttempt: TypeAlias = Callable[[AttemptTerms, ExitStack], Awaitable[SignedAttempt]]
+"""Signs an attempt within its terms. What it puts on the stack is released when that attempt ends."""
+
+
 class Attempts:
-    """The attempts of one call. `run` makes them, and each passes its submission to `begin` before it starts that."""
+    """Makes the attempts of one call."""
 
     def __init__(
         self,
@@ -56,110 +104,91 @@ class Attempts:
     ) -> None:
         """Take the caller's limits. An `entry` has attempts if the last one of an earlier run has become void."""
         check_attempts(limit)
-        self.entry = entry
-        self.earlier = () if entry is None else entry.earlier_attempts
-        self._bundle: Bundle | None = None
-        """The bundle of the latest attempt, if that may be signed again."""
         self._genesis = genesis
-        self._seconds = seconds
-        self._max_price = max_price
         self._limit = limit or DEFAULT_ATTEMPTS
+        self._terms = AttemptTerms(seconds, max_price, entry, earlier=() if entry is None else entry.earlier_attempts)
         self._may_be_public = limit is not None
         """Whether others may know the bundle before an attempt, by the caller's choice or since the first attempt."""
-        self._deadline = math.inf
-        self._preparation = anyio.CancelScope()
-        self._submission: Submission | None = None
 
-    @property
-    def seconds(self) -> float:
-        """The time that is left. It starts with the first submission."""
-        return min(self._seconds, self._deadline - anyio.current_time())
+    async def run(self, sign: SignAttempt) -> VerifiedReceipt:
+        """Sign and send each attempt, and return the last receipt with its `earlier_attempts`.
 
-    @property
-    def max_price(self) -> int | None:
-        """What the earlier attempts have left of the caller's `max_price`, if she has set one."""
-        return None if self._max_price is None else self._max_price - sum(attempt.price for attempt in self.earlier)
-
-    def has_hidden_limit(self, bundle: Bundle, prices: Prices) -> bool:
-        """Return whether a caller's own code has chosen the bundle's `max_price`, which no attempt can then lower."""
-        defaults = (DEFAULT_MAX_PRICE, with_suggested_price(bundle, self._genesis, prices).max_price)
-        return self._max_price is None and bundle.max_price not in defaults
-
-    def require_order(self, sequence: int) -> None:
-        """End the attempts unless the next one, with this sequence number, would directly follow the latest.
-
-        All commands of a payer use one nonce key, so its user can rely on their order.
+        If a further attempt cannot be signed, the result is the abort of the one before it. A failure after that is an
+        error, because a node can reject an attempt and still pass it on.
         """
-        if self._bundle is not None and sequence != self._bundle.sequence + 1:
-            raise LocalError("another attempt would run after a later transaction of its nonce key")
-
-    def begin(self, submission: Submission, bundle: Bundle | None) -> None:
-        """Note an attempt. `bundle` is None if it is encrypted, or if the caller has fixed its order."""
-        self._preparation.deadline = math.inf
-        self._deadline = min(self._deadline, submission.deadline)
-        self._submission = submission
-        self._bundle = bundle
-        submission.may_get_successor = True
-
-    async def run(self, send: Callable[[], Awaitable[VerifiedReceipt]]) -> VerifiedReceipt:
-        """Call `send` for each attempt, and return the last receipt with its `earlier_attempts`.
-
-        If a further attempt cannot be signed, the result is the abort of the one before it.
-        """
-        receipt = await self._send(send)
-        while receipt.reason == QUEUE_TIMEOUT:
-            if not await self._prepare_successor(receipt) or (following := await self._send_successor(send)) is None:
-                if self.entry is not None:
-                    self.entry.discard()
-                break
-            receipt = following
+        with self._enclose_attempt() as resources:
+            attempt = await sign(self._terms, resources)
+            receipt = await self._send(attempt)
+        while receipt.reason == QUEUE_TIMEOUT and await self._allow_successor(attempt, receipt):
+            with self._enclose_attempt() as resources:
+                if (successor := await self._sign_in_time(sign, resources)) is None:
+                    break
+                attempt = successor
+                receipt = await self._send(attempt)
+        if receipt.reason == QUEUE_TIMEOUT and self._terms.entry is not None:
+            self._terms.entry.discard()
         return receipt
 
-    async def _send(self, send: Callable[[], Awaitable[VerifiedReceipt]]) -> VerifiedReceipt:
+    @contextmanager
+    def _enclose_attempt(self) -> Iterator[ExitStack]:
+        """Provide the stack of an attempt, and add the earlier attempts to its error."""
         try:
-            receipt = await send()
+            with ExitStack() as resources:
+                yield resources
         except ClientError as error:
-            error.earlier_attempts = self.earlier
+            error.earlier_attempts = self._terms.earlier
             raise
-        return replace(receipt, earlier_attempts=self.earlier) if self.earlier else receipt
 
-    async def _send_successor(self, send: Callable[[], Awaitable[VerifiedReceipt]]) -> VerifiedReceipt | None:
-        """Return the receipt of a further attempt, or None if that has ended before it was submitted."""
-        previous = self._submission
-        with anyio.CancelScope(deadline=self._deadline) as self._preparation:
-            try:
-                return await self._send(send)
-            except SequencerError:
-                # A node can reject an attempt and still pass it on, so the earlier abort would promise too much.
-                if self._submission is not previous:
-                    raise
+    async def _sign_in_time(self, sign: SignAttempt, resources: ExitStack) -> SignedAttempt | None:
+        """Return a further attempt, or None if signing it fails or uses up the time."""
+        with anyio.CancelScope(deadline=self._terms.deadline), suppress(SequencerError):
+            return await sign(self._terms, resources)
         return None
 
-    async def _prepare_successor(self, abort: VerifiedReceipt) -> bool:
-        """Count an attempt that has timed out, and return whether another one may follow it."""
-        if self._bundle is None or not _can_run_later(self._bundle, abort):
+    async def _send(self, attempt: SignedAttempt) -> VerifiedReceipt:
+        self._terms = replace(self._terms, deadline=min(self._terms.deadline, attempt.submission.deadline))
+        attempt.submission.may_get_successor = True
+        receipt = await attempt.send()
+        return replace(receipt, earlier_attempts=self._terms.earlier) if self._terms.earlier else receipt
+
+    async def _allow_successor(self, attempt: SignedAttempt, abort: VerifiedReceipt) -> bool:
+        """Return whether another attempt may follow a timeout. If so, record the timeout and set the new terms."""
+        bundle = attempt.bundle
+        if bundle is None or not _can_run_later(bundle, abort):
             return False
-        # No bundle pays less than this fee, so the multiple is never too low.
-        lowest_fee = max(compute_fee(self._bundle, self._genesis.parameters), 1)
-        self.earlier += (Attempt(abort.bundle_id, abort.fee, -(-abort.fee // lowest_fee)),)
-        is_spent = self.max_price is not None and self.max_price < 1
-        if is_spent or len(self.earlier) >= self._limit or self.seconds < MIN_SECONDS_LEFT:
+        earlier = (*self._terms.earlier, _describe_attempt(bundle, abort, self._genesis))
+        terms = replace(self._terms, earlier=earlier, sequence=bundle.sequence + 1)
+        is_spent = terms.max_price is not None and terms.max_price < 1
+        if is_spent or len(earlier) >= self._limit or terms.seconds < MIN_SECONDS_LEFT:
             return False
-        if not self._may_be_public and not all(_has_fixed_effect(leg, self._genesis) for leg in self._bundle.legs):
-            self._may_be_public = await self._was_gossiped()
+        if not self._may_be_public and not all(_has_fixed_effect(leg, self._genesis) for leg in bundle.legs):
+            self._may_be_public = await _was_gossiped(attempt.submission, terms.deadline - MIN_SECONDS_LEFT)
             if not self._may_be_public:
                 return False
-        if self.entry is not None:
-            self.entry.set_earlier_attempts(self.earlier)
+        if terms.entry is not None:
+            terms.entry.set_earlier_attempts(earlier)
+        self._terms = terms
         return True
 
-    async def _was_gossiped(self) -> bool:
-        """Return whether the latest attempt went to a node that gossips. A node that does not say so counts as none."""
-        if self._submission is None or (node := self._submission.recipient) is None:
-            return False
-        with anyio.CancelScope(deadline=self._deadline - MIN_SECONDS_LEFT), suppress(SequencerError):
-            return (await node.request(methods.STATUS, methods.NoParams())).role in _GOSSIPING_ROLES
+
+def has_own_price(bundle: Bundle, genesis: Genesis, prices: Prices) -> bool:
+    """Return whether a bundle's `max_price` is neither the default nor the one that these prices suggest."""
+    return bundle.max_price not in (DEFAULT_MAX_PRICE, with_suggested_price(bundle, genesis, prices).max_price)
+
+
+def _describe_attempt(bundle: Bundle, abort: VerifiedReceipt, genesis: Genesis) -> Attempt:
+    # No bundle pays less than this fee, so the multiple is never too low.
+    lowest_fee = max(compute_fee(bundle, genesis.parameters), 1)
+    return Attempt(abort.bundle_id, abort.fee, -(-abort.fee // lowest_fee))
+
+
+async def _was_gossiped(submission: Submission, deadline: float) -> bool:
+    """Return whether a submission went to a node that gossips. A node that does not say so in time counts as none."""
+    if (node := submission.recipient) is None:
         return False
+    with anyio.CancelScope(deadline=deadline), suppress(SequencerError):
+        return (await node.request(methods.STATUS, methods.NoParams())).role in _GOSSIPING_ROLES
+    return False
 
 
 def _has_fixed_effect(leg: Leg, genesis: Genesis) -> bool:

@@ -12,7 +12,7 @@ from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.parameters import Parameters
 from sequencer.sdk.errors import NotFinalError, RejectedError, UnreachableError
 from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal, Signed, read_journal
-from sequencer.sdk.sending.signing_again import Attempts
+from sequencer.sdk.sending.signing_again import Attempts, SignedAttempt
 from tests.support.waiting import pass_virtual_time
 
 IDS = [bytes([number]) * 32 for number in range(5)]
@@ -55,13 +55,17 @@ async def run(
             raise UnreachableError("the node is gone")
         return SimpleNamespace(role=role)
 
-    async def send():
-        outcome = script[len(limits)]
-        if outcome is None:
+    async def sign(terms, resources):
+        if script[len(limits)] is None:
             await trio.sleep_forever()
-        limits.append((attempts.seconds, attempts.max_price))
+        limits.append((terms.seconds, terms.max_price))
         node = SimpleNamespace(request=get_status)
-        attempts.begin(SimpleNamespace(deadline=trio.current_time() + attempts.seconds, recipient=node), bundle)
+        return SignedAttempt(
+            SimpleNamespace(deadline=trio.current_time() + terms.seconds, recipient=node), bundle, send
+        )
+
+    async def send():
+        outcome = script[len(limits) - 1]
         if entry is not None:
             entry.record(Signed(IDS[len(limits)], b""))
         on_sent()
@@ -70,7 +74,7 @@ async def run(
             raise outcome
         return Receipt(IDS[len(limits)], outcome)
 
-    return await attempts.run(send), limits
+    return await attempts.run(sign), limits
 
 
 async def test_three_attempts_share_the_time_and_the_price_and_are_recorded_first(autojump_clock, tmp_path):
