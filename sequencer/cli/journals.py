@@ -6,8 +6,10 @@ therefore also has a *description* of its command, with which a command that fai
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from hashlib import sha256
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -34,6 +36,67 @@ _NOTATIONS = {
     "name": r"[\w-]+",
     "file": r".*(/.*|\.pem|\.json)",
 }
+
+
+@dataclass
+class JournalSearch:
+    """What a command knows about the place of its journal. Each field that it sets rules out further journals."""
+
+    description: Mapping[str, str] = field(default_factory=dict)
+    """That of the command. It is empty unless the command pays."""
+    directory: Path | None = None
+    """The directory of the network's journals, once a node has named the network."""
+    path: Path | None = None
+    """The journal's file, once the command knows it."""
+
+    @property
+    def may_find(self) -> bool:
+        """Whether the command is one that can have a journal."""
+        return bool(self.description) or self.path is not None
+
+    def find(self, *, is_usage_error: bool) -> Path | None:
+        """Return a file or directory that may have a failed command's payment open, or None if certainly none has."""
+        if self.path is not None:
+            return None if is_absent(self.path) else self.path
+        if not self.description:
+            return None
+        try:
+            paths = list_journals(self.directory)
+        except OSError as error:
+            return Path(error.filename)
+        return next((path for path in paths if self._may_own(path, is_usage_error)), None)
+
+    def _may_own(self, path: Path, is_usage_error: bool) -> bool:
+        from sequencer.sdk.sending.journal import DamagedJournalError, read_journal
+
+        try:
+            if description := read_journal(path).description:
+                return not are_different(description, self.description)
+        except FileNotFoundError:
+            return False
+        except OSError, DamagedJournalError:
+            pass
+        # The file is unreadable or from 0.9.0. It can be of any command, except one whose arguments are never accepted.
+        return not is_usage_error
+
+
+def iterate_journal_paths(
+    directory: Path, values: tuple[object, ...], earlier_values: tuple[object, ...] = ()
+) -> Iterator[Path]:
+    """Yield the existing journals of the payment with these values, and then paths for a new one without end.
+
+    `earlier_values` are those after which an earlier release has named the same payment, if it has used others.
+    """
+    name = _name_journal(values)
+    known_names = (name, _name_journal(earlier_values)) if earlier_values else (name,)
+    yield from (path for path in list_journals(directory) if path.name.startswith(known_names))
+    yield directory / f"{name}.json"
+    for number in count(1):
+        yield directory / f"{name}-{number}.json"
+
+
+def _name_journal(values: tuple[object, ...]) -> str:
+    return sha256(repr(values).encode()).hexdigest()
 
 
 def get_payments_directory(genesis: Genesis) -> Path:

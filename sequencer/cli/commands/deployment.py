@@ -15,7 +15,8 @@ from sequencer.api.file_lookups import exists, is_dir
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.usage import CommandError
 from sequencer.cli.journals import DEPLOYMENT_JOURNAL
-from sequencer.cli.sending.payments import get_payment, ignore_signals
+from sequencer.cli.sending.payments import get_payment
+from sequencer.cli.sending.signals import ignore_signals
 from sequencer.node.genesis.files import prepare_directory
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.genesis.settlement import check_settlement, name_contract

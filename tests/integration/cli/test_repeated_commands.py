@@ -23,6 +23,7 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.journals import get_payments_directory, list_journals
 from sequencer.cli.main import main
 from sequencer.cli.sending import payments
+from sequencer.cli.sending.signals import ENDING_SIGNALS
 from sequencer.protocol.codec import encode
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
@@ -130,7 +131,7 @@ def test_another_spelling_of_the_same_payment_continues_it(devnet: Devnet) -> No
     assert run_json(devnet, "bundle", "publish", "log", "once", "--from", respelt[1])["id"] == item_id
 
 
-@pytest.mark.parametrize("number", payments.ENDING_SIGNALS)
+@pytest.mark.parametrize("number", ENDING_SIGNALS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_signal_after_the_outcome_leaves_the_exit_code(devnet: Devnet, kind: str, number: int) -> None:
     class Reader(io.StringIO):

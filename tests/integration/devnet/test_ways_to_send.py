@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from sequencer.cli.main import build_command
+from sequencer.cli.sending.payments import is_paying
 from sequencer.cli.wording import find_command
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet
@@ -51,7 +52,7 @@ def test_every_command_is_in_the_table_or_known_to_make_no_payment() -> None:
 
 def test_every_command_in_the_table_looks_for_its_journal_after_an_early_failure() -> None:
     for command in {way.command for way in WAYS if way.command} | ONLY_ON_THE_L1 - {"init"}:
-        assert hasattr(find_command(build_command(), command.split())[0].callback, "pays"), command
+        assert is_paying(find_command(build_command(), command.split())[0].callback), command
 
 
 @dataclass

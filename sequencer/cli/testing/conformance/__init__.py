@@ -1,0 +1,1 @@
+"""The `conformance` command, which checks an implementation against the specification."""
