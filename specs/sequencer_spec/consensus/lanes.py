@@ -170,8 +170,6 @@ class Lanes:
         self.detector = OffenceDetector(host)
         self.share_bytes = LANE_MEMORY_BYTES // len(cut)
 
-        self.late: set[int] = set()
-        """The lanes that the next HAVE reports as late (L8)."""
         self.reported = self.get_finalized_positions()
         """The finalized positions in the previous HAVE (L4)."""
         self.have_pending_ms: int | None = None
@@ -286,10 +284,10 @@ class Lanes:
                 return tip
         return parent_tip
 
-    def make_have(self, late: tuple[int, ...] = ()) -> Have:
+    def make_have(self) -> Have:
         """Return a HAVE with the highest complete batch of every lane (L4)."""
         entries = [(index, lane.top.position, lane.top.digest) for index, lane in enumerate(self.lanes) if lane.chain]
-        return Have(tuple(entries), self.get_finalized_positions(), late)
+        return Have(tuple(entries), self.get_finalized_positions(), late=())
 
     # Inputs
 
@@ -412,12 +410,6 @@ class Lanes:
             if HAVES_PER_WINDOW * (tip.position - reported) >= self.parameters.lane_window:
                 self.schedule_have()
         self.extend_chains()
-
-    def on_late(self, index: int) -> None:
-        """Penalize and report a lane whose batches delayed this validator's vote (L8)."""
-        self.lanes[index].penalize(self.height)
-        self.late.add(index)
-        self.schedule_have()
 
     def fetch(self, index: int, tip: Tip, above: int, sources: Iterable[int], is_delivery: bool = False) -> None:
         """Fetch a lane's batches, but first wait for the owner's push if it can still arrive (L6)."""
@@ -584,8 +576,7 @@ class Lanes:
     def send_pending_have(self) -> None:
         """Broadcast a HAVE if one is pending (L4b)."""
         if self.have_pending_ms is not None:
-            self.host.broadcast(self.make_have(tuple(sorted(self.late))))
-            self.late = set()
+            self.host.broadcast(self.make_have())
             self.reported = self.get_finalized_positions()
             self.have_pending_ms = None
             self.have_allowed_ms = self.host.now_ms + self.parameters.have_interval_ms

@@ -38,9 +38,6 @@ class CurrentView:
     """When the validator first knew of a proposal or of batches to order (T2, T3)."""
     resend_ms: int | None = None
     """When the validator resends its vote, once it has given up the view (V11)."""
-    missing_since_ms: int | None = None
-    """Since when missing batches have delayed the notarize vote (L8)."""
-    late_lanes: frozenset[int] = frozenset()
     has_withheld_vote: bool = False
     """Whether the proposal has omitted an overdue lane (V8)."""
 

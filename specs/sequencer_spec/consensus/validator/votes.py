@@ -34,18 +34,13 @@ class Validity(enum.Enum):
 
 
 def notarize(state: ValidatorState) -> None:
-    """Vote to notarize the current view's proposal if it is valid, or to nullify if it never can be (V1, V10b).
-
-    A notarize vote first penalizes the lanes whose batches have delayed it (L8).
-    """
+    """Vote to notarize the current view's proposal if it is valid, or to nullify if it never can be (V1, V10b)."""
     proposal = state.proposals.get(state.view.number)
     if proposal is None or not state.may_sign(NOTARIZE, state.view.number):
         return
 
     validity = evaluate(state, proposal.header)
     if validity is Validity.VALID:
-        for lane in sorted(state.view.late_lanes):
-            state.lanes.on_late(lane)
         state.host.disk.headers[proposal.header.digest] = proposal.header
         cast_vote(state, NOTARIZE, state.view.number, proposal.header.digest)
     elif validity is Validity.INVALID and state.view.resend_ms is None:
@@ -205,7 +200,7 @@ def check_spam(state: ValidatorState, header: BlockHeader, parent: BlockHeader) 
 
 
 def check_availability(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
-    """Check that the batches are available. Fetch those that are not, and note the late lanes (V6, L6, L8)."""
+    """Check that the batches are available, and fetch those that are not (V6, L6)."""
     validity = Validity.VALID
     for lane, tip in enumerate(header.cut):
         parent_position = parent.cut[lane].position
@@ -216,16 +211,7 @@ def check_availability(state: ValidatorState, header: BlockHeader, parent: Block
         if not state.detector.has_forked(lane):
             forwarders = state.forwarders.get(header.view, ())
             state.lanes.fetch(lane, tip, parent_position, sources=(*forwarders, lane, state.view.leader))
-        note_if_late(state, lane)
     return validity
-
-
-def note_if_late(state: ValidatorState, lane: int) -> None:
-    """Mark a lane as late once missing batches have delayed the vote by half of the base timeout (L8)."""
-    if state.view.missing_since_ms is None:
-        state.view.missing_since_ms = state.host.now_ms
-    if state.host.has_passed(state.view.missing_since_ms + state.parameters.view_timeout_base_ms // 2):
-        state.view.late_lanes |= {lane}
 
 
 def check_time(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
