@@ -77,7 +77,7 @@ def test_A14n_swap_on_a_table_of_operations_takes_one_block_like_a_built_in_one(
 def test_A9f_validator_and_executor_sync_a_snapshot_that_holds_an_early_certificate():
     rollups = "alpha,gamma:transfer:executors=3,delta:transfer:executors=1"
     options = [*SHORT_RETENTION.split(), "--param=snapshot_interval_heights=10", "--param=timeout_ticks=256"]
-    with Devnet(4, rollups, time="virtual", seed=1, options=options) as devnet:
+    with Devnet(4, rollups, time="virtual", seed=2, options=options) as devnet:
         blocker = sign(devnet, "alice", {"alpha": add("kv/hot"), "delta": add("kv/a")})
         swap = sign(devnet, "bob", {"alpha": add("kv/hot"), "gamma": add("kv/a")})
         running = ["val0", "val1", "val2"]
