@@ -14,6 +14,7 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.replication.steps import describe_item
 from sequencer_spec.generators.samples import ALICE, BOB
+from sequencer_spec.peer_messages import SyncResponse
 from sequencer_spec.types.bundle import Equals
 
 
@@ -160,8 +161,7 @@ def _report_pruning(scenario: Scenario) -> None:
     scenario.begin_period()
     scenario.respond(0, oldest=5)
     scenario.wait(500)
-    scenario.respond(1, oldest=5)
-    scenario.wait(GRACE_MS)
+    scenario.receive(1, SyncResponse(blocks=(), commitment=None, oldest=5, newest=5), wait=GRACE_MS)
 
 
 def _add_forged_gossip(suite: Suite) -> None:
