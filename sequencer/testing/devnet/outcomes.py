@@ -13,7 +13,7 @@ from sequencer.testing.devnet.tool_calls import IS_TOOL
 NOT_FINAL = "NotFinalError"
 LOST_ANSWER = "a lost answer"
 _PATTERNS = {
-    "TIMEOUT:NAME": re.compile(rb'"TIMEOUT:'),
+    "TIMEOUT of an external rollup": re.compile(rb'"TIMEOUT:'),
     "SUSPENDED": re.compile(rb'"SUSPENDED\b'),
     "an expired bundle": re.compile(rb'"(?:status":"expired|reason":"EXPIRED)"'),
 }

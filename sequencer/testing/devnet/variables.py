@@ -21,7 +21,7 @@ _PROBLEMS = {
     TIME_VARIABLE: "every devnet has named another `time`; unset it, or remove that argument",
     SEED_VARIABLE: "every devnet has named another `seed` or real time; unset it, or remove that argument",
     SEEDS_VARIABLE: "no test has used the fixture `devnet` of pytest in virtual time; unset it, or use that fixture",
-    FAULTS_VARIABLE: "no test has called inject_faults; unset it, or choose another test",
+    FAULTS_VARIABLE: "nothing has called inject_faults; unset it, or run code that calls it",
 }
 
 

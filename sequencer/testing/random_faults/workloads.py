@@ -62,7 +62,10 @@ class Workloads:
             thread.join(max(0.0, deadline - time.monotonic()))
             if thread.is_alive() and self.error is None:
                 problem = f"the workload {thread.name} has not returned {MAX_FINISH_SECONDS:g} s after the last fault"
-                self.error = TimeoutError(f"{problem}; a workload does one piece of work, and is then called again")
+                self.error = TimeoutError(
+                    f"{problem}; let it return after one piece of work, and give its requests a shorter timeout, "
+                    "because a node that loses power closes no connection"
+                )
                 if frame := sys._current_frames().get(thread.ident or 0):
                     self.error.add_note(f"It is here:\n{''.join(traceback.format_stack(frame)).rstrip()}")
 

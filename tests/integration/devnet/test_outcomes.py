@@ -30,7 +30,7 @@ def write_outage(devnet, kind, path):
 @pytest.mark.parametrize(
     ("kind", "wait", "results", "met"),
     [
-        ("rollup_outage", {}, {"TIMEOUT:gamma", "SUSPENDED:gamma"}, "TIMEOUT:NAME, SUSPENDED"),
+        ("rollup_outage", {}, {"TIMEOUT:gamma", "SUSPENDED:gamma"}, "TIMEOUT of an external rollup, SUSPENDED"),
         ("quorum_outage", {}, {"not_final"}, "NotFinalError"),
         ("expiring_outage", {"seconds": 900}, {"expired"}, "an expired bundle"),
     ],
@@ -69,5 +69,5 @@ def test_outcomes_of_the_checker_are_not_those_of_the_application(tmp_path):
 
 def test_outcome_in_a_block_that_the_application_reads_is_not_its_own():
     response = b'{"result":{"status":"aborted","reason":"TIMEOUT:gamma"}}'
-    assert find_outcomes(b'{"method": "seq_getRawBundle"}', response) == ["TIMEOUT:NAME"]
+    assert find_outcomes(b'{"method": "seq_getRawBundle"}', response) == ["TIMEOUT of an external rollup"]
     assert find_outcomes(b'{"method": "seq_getBlock"}', response) == []

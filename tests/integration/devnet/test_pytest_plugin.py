@@ -126,7 +126,7 @@ def test_devnets_of_failed_seeds_are_freed(tmp_path, run):
     ("variable", "code", "problem"),
     [
         ("SEQUENCER_SEEDS=1-2", 1, "no test has used the fixture"),
-        ("SEQUENCER_FAULTS=faults.txt", 1, "no test has called inject_faults"),
+        ("SEQUENCER_FAULTS=faults.txt", 1, "nothing has called inject_faults"),
         ("SEQUENCER_SEEDS=2-1", 4, "expected a seed, or a range"),
         ("SEQUENCER_SEEDS=1,2", 4, "expected a seed, or a range"),
         ("SEQUENCER_SEEDS=1-999999999", 4, "expected a seed, or a range"),
@@ -167,7 +167,7 @@ def test_seeds_follow_the_marker_of_a_parameter_refuse_an_own_devnet_and_count_a
     assert len(re.findall(r"PASSED test_seeds.py::test_real", output)) == 1
     assert re.search(r"DevnetError: SEQUENCER_SEEDS: .* SEQUENCER_SEED\n", output)
     assert "test_seeds.py::test_crash fails with a crash on 1 seed:" in output
-    assert re.search(r"test_crash on all seeds together:\n +Not checked: .*TIMEOUT:NAME", output)
+    assert re.search(r"test_crash on all seeds together:\n +Not checked: .*TIMEOUT of an external rollup", output)
     assert "\n1 of 2 seeds passed.\n" in output
 
 
