@@ -1,6 +1,10 @@
 """Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
 
-`checker` sends the bundles of `workload`, and verifies `sequencer.testing.invariants` on the states of `sampler`.
+`checker` starts the threads, and has the waits that a scenario calls. `roster` says which nodes it trusts. `load` sends
+the bundles of `workload`, and `follower` compares the nodes' blocks. `state_checks` verifies
+`sequencer.testing.invariants` on the states of `sampler`, `receipts` verifies outcomes, and `violations` collects what
+they all find.
+
 A *contest* is a series of bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in
 log order against `model`. A leg is *opaque* if it holds transactions that the model cannot read, so that the workload
 must say what they do. `dependencies` finds the fate of a bundle's dependencies, and `sizes` has the sizes to which

@@ -131,7 +131,7 @@ def test_ban_for_invalid_gossip_fails_the_run_even_after_a_restart_has_lifted_it
         devnet.power_cut("val0")
         devnet.kill("gamma-0")  # It would offer the invalid messages again.
 
-    monkeypatch.setattr("sequencer.testing.checker.checker.ACCUSATION_SECONDS", math.inf)  # Only healing reads bans.
+    monkeypatch.setattr("sequencer.testing.checker.follower.ACCUSATION_SECONDS", math.inf)  # Only healing reads bans.
     devnet = Devnet(validators=1, time="virtual", seed=1)
     with pytest.raises(ViolationError, match="val0 has banned gamma-0: invalid gossip"), devnet, Checker(devnet):
         impose_and_lift_a_ban()

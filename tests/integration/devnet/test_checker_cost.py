@@ -4,13 +4,13 @@ import json
 
 from sequencer.execution.engine.history import VersionHistory
 from sequencer.testing import Checker, Devnet
-from sequencer.testing.checker import checker as checker_module
+from sequencer.testing.checker import state_checks
 from sequencer.testing.devnet.comparison import read_state
 from tests.support.waiting import wait_virtual_time
 
 
 def test_samples_become_rarer_as_the_bundles_grow(monkeypatch):
-    monkeypatch.setattr(checker_module, "SAMPLED_BUNDLES_PER_SECOND", 20)
+    monkeypatch.setattr(state_checks, "SAMPLED_BUNDLES_PER_SECOND", 20)
     with Devnet(1, "alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=10) as checker:
         checker.wait(lambda: len(checker.workload.submissions) >= 100)
         before = checker.samples

@@ -123,7 +123,7 @@ def test_checker_passes_with_a_killed_client_and_notices_a_client_that_differs(
         devnet.kill_client("book-0")
         wait_until(lambda: any("NO" in outcome for outcome in checker.count_outcomes()), 60, "an abort")
     assert "alpha+book" in checker.workload.groups
-    query_client = checker._sampler._query_client
+    query_client = checker._state._sampler._query_client
 
     def answer_wrongly(_: StateSampler, executor: str, rollup: str, method: str | None = None) -> Any:
         answer = query_client(executor, rollup, method)
