@@ -1,9 +1,11 @@
-"""A page in Chromium."""
+"""A page in Chromium, and the devnet that it shows."""
 
 import re
 import shutil
 
 import pytest
+
+from sequencer.testing import Devnet
 
 TIMEOUT_MS = 45_000
 STOPPED_SERVER = re.compile(r"net::ERR_(CONNECTION_\w+|EMPTY_RESPONSE)")
@@ -28,3 +30,16 @@ def page(browser):
         page.on("pageerror", lambda error: errors.append(str(error)))
         yield page
     assert [error for error in errors if not STOPPED_SERVER.search(error)] == []
+
+
+@pytest.fixture
+def title(page):
+    return page.locator("#details h2")
+
+
+@pytest.fixture
+def devnet(process):
+    """The devnet of the module's fixture `process`, which is healed after each test."""
+    with Devnet.attach(process.ready_file) as devnet:
+        yield devnet
+        devnet.heal()

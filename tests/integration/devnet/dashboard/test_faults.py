@@ -38,13 +38,6 @@ def process(tmp_path_factory):
         yield process
 
 
-@pytest.fixture
-def devnet(process):
-    with Devnet.attach(process.ready_file) as devnet:
-        yield devnet
-        devnet.heal()
-
-
 def test_open_bundle_names_what_it_awaits_and_follows_its_timeout(process, devnet, page):
     devnet.pause("gamma-0")
     sent = json.loads(

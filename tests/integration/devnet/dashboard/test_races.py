@@ -9,7 +9,7 @@ pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 from playwright.sync_api import expect
 
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
-from sequencer.testing import Devnet, wait_until
+from sequencer.testing import wait_until
 from tests.support.browser import get_field, search
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
@@ -44,18 +44,6 @@ def process(tmp_path_factory):
     options = ("--rollups", "alpha,gamma:transfer:executors=3")
     with start_devnet(tmp_path_factory.mktemp("dashboard"), *options) as process:
         yield process
-
-
-@pytest.fixture
-def devnet(process):
-    with Devnet.attach(process.ready_file) as devnet:
-        yield devnet
-        devnet.heal()
-
-
-@pytest.fixture
-def title(page):
-    return page.locator("#details h2")
 
 
 def open_dashboard(page, devnet):

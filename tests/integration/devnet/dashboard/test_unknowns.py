@@ -12,7 +12,6 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk import Account, BundleBuilder, SyncClient, format_address, operation, sign_bundle
 from sequencer.sdk.evm import Call, SyncEvmClient
-from sequencer.testing import Devnet
 from tests.support.browser import get_field, get_row, search
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
@@ -28,18 +27,6 @@ SENDER = format_address(get_address(derive_key(0)))
 def process(tmp_path_factory):
     with start_devnet(tmp_path_factory.mktemp("dashboard"), "--evm") as process:
         yield process
-
-
-@pytest.fixture
-def devnet(process):
-    with Devnet.attach(process.ready_file) as devnet:
-        yield devnet
-        devnet.heal()
-
-
-@pytest.fixture
-def title(page):
-    return page.locator("#details h2")
 
 
 def get_alice(client):
