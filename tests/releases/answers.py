@@ -22,6 +22,8 @@ IGNORED_FIELDS: dict[str, set[str]] = {
 """The fields that describe the node's present instead of the history, by method."""
 _TIMES = re.compile(r"(?<=\d)( at \S+Z|, [\d.]+ s later)(?=: )")
 """The times that the steps of `bundle trace` lack up to 0.9.0."""
+_PATH = re.compile(r"(fast path|ordinary path|took \w+ blocks?): ")
+"""The beginning of the step of `bundle trace` that puts `verdict_path` into words, in any release."""
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -71,6 +73,8 @@ def find_differences(old: object, new: object, ignored: Collection[str] = (), pa
         for index, (old_element, new_element) in enumerate(zip(old, new, strict=True)):
             yield from find_differences(old_element, new_element, ignored, f"{path}[{index}]")
     elif isinstance(new, str) and old == _TIMES.sub("", new):
+        return
+    elif isinstance(old, str) and isinstance(new, str) and _PATH.match(old) and _PATH.match(new):
         return
     elif type(old) is not type(new) or old != new:
         yield f"{path} was {old!r:.200}, and is {new!r:.200}"

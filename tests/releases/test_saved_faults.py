@@ -12,17 +12,23 @@ from sequencer.testing.random_faults.fault_list import find_end, format_steps, r
 from sequencer.testing.random_faults.runner import DEVNET_VERBS
 from sequencer.testing.random_faults.schedule import PROCEDURES
 
-SAMPLE = Path(__file__).with_name("faults-0.9.0.txt")
-DIGEST = "7382602c03005a79480f5555b684e3021391d1be368a5589dda0f0053f4fc6fc"
+SAMPLES = {
+    "faults-0.9.0.txt": "7382602c03005a79480f5555b684e3021391d1be368a5589dda0f0053f4fc6fc",
+    "faults-with-lost-answers.txt": "45f4485731080cc02d6edb2dec6d5c529cb6c1c0b675fd6c34deb79ee982ad11",
+}
+"""The digest of each list. Together, the lists have every verb."""
 SAMPLE_WITH_END = Path(__file__).with_name("faults-with-end.txt")
 DIGEST_WITH_END = "d34c75727228005661794bd45fe9f985a2ebc0386d97d54fcf1f8c193e227816"
 
 
-def test_frozen_list_is_read_whole_and_each_call_still_fits_its_method():
-    assert sha256(SAMPLE.read_bytes()).hexdigest() == DIGEST, "a sample never changes; add another"
-    lists = read_lists(SAMPLE)
-    assert format_faults(list(map(format_steps, lists)), read_cause(SAMPLE)) == SAMPLE.read_text()
-    calls = [step.call for steps in lists for step in steps]
+def test_frozen_lists_are_read_whole_and_each_call_still_fits_its_method():
+    calls = []
+    for name, digest in SAMPLES.items():
+        sample = Path(__file__).with_name(name)
+        assert sha256(sample.read_bytes()).hexdigest() == digest, "a sample never changes; add another"
+        lists = read_lists(sample)
+        assert format_faults(list(map(format_steps, lists)), read_cause(sample)) == sample.read_text()
+        calls += [step.call for steps in lists for step in steps]
     owners = dict.fromkeys(DEVNET_VERBS, Devnet) | dict.fromkeys(PROCEDURES, Operator)
     assert {call.verb for call in calls} == {*owners, "misbehave", "burst", "heal"}
     for call in calls:

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import re
 import secrets
 import socket
 import subprocess
@@ -185,7 +186,9 @@ def test_importing_the_sdk_loads_no_package_that_only_servers_and_commands_need(
 
 def test_sync_client_declares_every_coroutine_method_for_type_checkers() -> None:
     methods = {name for name, _ in inspect.getmembers(Client, inspect.iscoroutinefunction) if not name.startswith("_")}
-    assert methods - vars(SyncClient).keys() == {"aclose"}
+    # The class gains its other methods at run time, where no type checker sees them.
+    declared = re.findall(r"^    (?:def )?(\w+)", inspect.getsource(SyncClient), re.MULTILINE)
+    assert methods.difference(declared) == {"aclose"}
 
 
 def test_sync_client_works_inside_a_running_loop_and_python_exits_without_close(url: str) -> None:

@@ -111,7 +111,7 @@ def test_W9d_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEv
     assert evm.get_reason(make_wrapper(evm, first, evm.sign(CONTRACT, gas=22_000, nonce=1))) == "HALT@legs[1]"
     assert evm.get_reason(make_wrapper(evm, first, second, valid_until=1)) == "OUTSIDE_TIMES@legs[0].conditions[0]"
     assert evm.get_reason(make_wrapper(evm, first, second)) is None
-    ((block, state, _),) = evm.vm.journal.sealed
+    ((block, state, *_),) = evm.vm.journal.sealed
     assert (len(block.transactions), dict(state.get_entries())[SLOT_KEY]) == (2, b"\2")
     evm.vm.journal.revert(0)
     assert (evm.vm.journal.sealed, evm.state.get(SLOT_KEY)) == ([], None)
@@ -149,7 +149,7 @@ def test_W14_deposit_gets_a_block_at_its_parents_time_that_a_tracer_can_replay(e
     before = evm.state
     evm.vm.credit(message := Transfer(0, SECURED, "eth", SIGNER, bytes(12) + PAYEE, 7, SIGNER, 0, 0))
     parent = layout.read_head(before)
-    block, state, inputs = evm.vm.journal.sealed[-1]
+    block, state, inputs, _ = evm.vm.journal.sealed[-1]
     assert (block.header.parent_hash, block.header.timestamp, block.transactions) == (parent.hash, parent.timestamp, ())
     vm = EvmVM(evm.genesis.rollups[0], evm.genesis.parameters, Engine(), before)
     HeightReplay([ReplayedChain(vm, Environment.from_header(CHAIN_ID, block.header), (), inputs)])
