@@ -72,9 +72,12 @@ def find_differences(old: object, new: object, ignored: Collection[str] = (), pa
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, (old_element, new_element) in enumerate(zip(old, new, strict=True)):
             yield from find_differences(old_element, new_element, ignored, f"{path}[{index}]")
-    elif isinstance(new, str) and old == _TIMES.sub("", new):
-        return
-    elif isinstance(old, str) and isinstance(new, str) and _PATH.match(old) and _PATH.match(new):
+    elif isinstance(old, str) and isinstance(new, str) and _is_reworded(old, new):
         return
     elif type(old) is not type(new) or old != new:
         yield f"{path} was {old!r:.200}, and is {new!r:.200}"
+
+
+def _is_reworded(old: str, new: str) -> bool:
+    """Return whether two texts are the same step of `bundle trace` in the words of different releases."""
+    return old == _TIMES.sub("", new) or bool(_PATH.match(old) and _PATH.match(new))
