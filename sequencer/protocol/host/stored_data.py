@@ -37,6 +37,8 @@ class StoredBlocks:
     """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
     head: HeadProof | None = None
     """The newest stored finalization, if it is above the first block."""
+    further_headers: tuple[FinalizedBlock, ...] = ()
+    """If `blocks` exceed a message, a few blocks after them, without batches."""
 
 
 StoreRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk | GetStateNodes

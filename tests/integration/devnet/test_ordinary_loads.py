@@ -31,6 +31,8 @@ START = ("executor_pace", "early_certificates")
 """An idle network knows neither how fast the executors are (O12) nor whether early verdicts will count (A14q)."""
 WINDOW = ("admission_window",)
 """The window starts small, and slows a sender down until it has grown (O6)."""
+BURSTS = (*WINDOW, "follower_response_rate")
+"""A follower asks for the batches of several large blocks at once, and a server spreads those over some 50 ms."""
 
 
 class Users:
@@ -156,8 +158,8 @@ ROWS = {
     "a steady load that suddenly conflicts": Row(partial(interrupt, conflict), 100, delays(8.5, 100), START),
     "a steady load whose executor pauses": Row(partial(interrupt, pause_executor), 100, delays(8.5, 100), START),
     "24 MB per second nearby": Row(partial(publish, 24, 3, VALIDATORS[:1]), 0, 500),
-    "5 MB per second at 100 ms": Row(partial(publish, 5, 6, VALIDATORS), 100, delays(14, 100), WINDOW),
-    "1.5 MB per second at 300 ms": Row(partial(publish, 1.5, 12, VALIDATORS), 300, delays(14, 300), WINDOW),
+    "24 MB per second at 100 ms": Row(partial(publish, 24, 6, VALIDATORS), 100, delays(20, 100), BURSTS),
+    "6 MB per second at 300 ms": Row(partial(publish, 6, 20, VALIDATORS), 300, delays(20, 300), BURSTS),
 }
 
 

@@ -26,6 +26,8 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 
 SEND_BUFFER_BYTES = 1 << 20
 """A connection that holds this much applies backpressure to its streams."""
+IN_FLIGHT_BYTES = 4 << 20
+"""What a delayed connection holds in addition, so that a delay limits its rate no more than TCP's window would."""
 MAX_HELD_WRITES = 4_096
 """The number of held writes at which a connection applies backpressure.
 
@@ -141,7 +143,15 @@ class _Queue:
 
     @property
     def is_full(self) -> bool:
-        return self.size >= SEND_BUFFER_BYTES or len(self.writes) >= MAX_HELD_WRITES
+        delay = 0 if self._sender is None else self._sender.faults.get_delay_seconds(self._peer_id)
+        is_in_flight = 0 < delay < math.inf and not self._list_bandwidths()
+        capacity = SEND_BUFFER_BYTES + (IN_FLIGHT_BYTES if is_in_flight else 0)
+        return self.size >= capacity or len(self.writes) >= MAX_HELD_WRITES
+
+    @property
+    def is_overfull(self) -> bool:
+        """Whether frames that ignore backpressure have filled the queue far beyond its capacity."""
+        return self.size > MAX_UNSENT_BYTES + IN_FLIGHT_BYTES or len(self.writes) >= 2 * MAX_HELD_WRITES
 
     def add(self, data: bytes) -> None:
         sender = self._sender
@@ -226,7 +236,7 @@ class _Link:
     def send(self, plaintext: bytes) -> None:
         if not self._outbound.is_needed:
             self._socket.send(plaintext)
-        elif self._outbound.size > MAX_UNSENT_BYTES or len(self._outbound.writes) >= 2 * MAX_HELD_WRITES:
+        elif self._outbound.is_overfull:
             raise ProtocolViolation("socket: the send buffer is full")
         else:
             self._outbound.add(plaintext)

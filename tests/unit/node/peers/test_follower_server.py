@@ -194,6 +194,18 @@ async def test_R2_snapshot_offers_and_chunks_are_served(nursery: trio.Nursery) -
     nursery.cancel_scope.cancel()
 
 
+async def test_L6_concurrent_requests_for_batches_of_one_lane_are_all_answered(nursery: trio.Nursery) -> None:
+    harness = ServerHarness(nursery, 7)
+    chain = ChainBuilder()
+    batches = tuple(block.batches[0] for block in chain.grow(3))
+    harness.store.batches = batches[:1]
+    for position, batch in enumerate(batches, 1):
+        harness.followers.receive("untrusted", GetBatches(0, batch.digest, position, position))
+    await wait_until(lambda: len(harness.network.sent) == 3)
+    assert harness.followers.counters["follower_batches_served"] == 3
+    nursery.cancel_scope.cancel()
+
+
 async def test_L6_batch_responses_are_truncated_to_fit_one_message(nursery: trio.Nursery) -> None:
     harness = ServerHarness(nursery, 7)
     chain = ChainBuilder()

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.node.store import chain_view
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import DecodeError
@@ -19,6 +20,8 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource
+from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer.replica.sync import servers
 from sequencer.replica.sync.servers import make_blocks_response
 from tests.support.store import (
     ChainBuilder,
@@ -137,6 +140,25 @@ def test_R2d_long_run_without_finalization_is_served_as_headers_up_to_the_next_o
     proven = chain.blocks[1 : 3 * MAX_SYNC_BLOCKS + 1]
     assert response.blocks == tuple(replace(block, batches=()) for block in proven)
     assert decode_message(encode_message(response), StreamKind.DATA) == response
+
+
+@pytest.mark.parametrize(
+    ("count", "with_shares", "closing", "heights"),
+    [(32, 0, 0, [1, 2, 3, 4]), (2, 0, 0, [1, 2]), (32, 3, 0, [1, 2]), (32, 0, 2, [1, 2])],
+)
+def test_R2d_oversized_block_is_served_with_the_next_headers_up_to_shares_or_the_end_of_the_epoch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, count: int, with_shares: int, closing: int, heights: list[int]
+) -> None:
+    for module in (chain_view, servers):
+        monkeypatch.setattr(module, "MAX_RESPONSE_BYTES", 10_000)
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
+    for height in range(1, 7):
+        (block,) = chain.grow(payload=bytes(10_001), is_closing=height == closing)
+        shares = (ValidatorShares(0, b"share"),) if height == with_shares else ()
+        store.perform([PersistBlock(replace(block, shares=shares))])
+    response = make_blocks_response(store.load_blocks(SyncRequest(1, count)))
+    assert response.blocks == tuple(replace(chain.blocks[height - 1], batches=()) for height in heights)
 
 
 def test_executed_block_round_trips_and_rejects_trailing_bytes() -> None:

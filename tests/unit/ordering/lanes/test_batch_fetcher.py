@@ -57,6 +57,13 @@ def test_L6_fetch_for_delivery_starts_immediately() -> None:
     assert node.step().requested == [(2, FIVE[4].digest), (3, FIVE[4].digest)]
 
 
+@pytest.mark.parametrize(("lane", "peers"), [(1, [1, 2]), (3, [0, 3])])
+def test_L6b_follower_asks_the_owner_of_a_lane_and_the_next_member(lane: int, peers: list[int]) -> None:
+    node = LanesHarness(index=None)
+    node.lanes.fetch_for_delivery(lane, tip(SIGNERS.batch(lane, 1)), 0, range(4), 0)
+    assert [peer for peer, _ in node.step().requested] == peers
+
+
 def test_L6_have_alone_starts_no_fetch() -> None:
     node = LanesHarness()
     for peer in (1, 2, 3):

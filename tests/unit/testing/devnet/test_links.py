@@ -13,7 +13,13 @@ from trio.testing import MockClock
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.noise_socket import MAX_UNSENT_BYTES, MessageSocket
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults
-from sequencer.testing.devnet.faults.links import MAX_HELD_WRITES, READ_AHEAD_BYTES, RETRANSMISSION_SECONDS, Interface
+from sequencer.testing.devnet.faults.links import (
+    IN_FLIGHT_BYTES,
+    MAX_HELD_WRITES,
+    READ_AHEAD_BYTES,
+    RETRANSMISSION_SECONDS,
+    Interface,
+)
 
 
 @dataclass
@@ -196,7 +202,16 @@ async def test_held_data_causes_backpressure_and_is_bounded(nursery: trio.Nurser
     send(count)
     assert link.is_blocked
     with pytest.raises(ProtocolViolation):
-        send(count + 1)
+        send(count + IN_FLIGHT_BYTES // 65_536 + 1)
+
+
+@pytest.mark.parametrize("rate", [0, 10**6])
+async def test_delayed_link_holds_a_whole_window_unless_its_bandwidth_is_limited(
+    nursery: trio.Nursery, rate: int
+) -> None:
+    link, _ = connect(nursery, Interface(NodeFaults(delay_seconds=0.3, bytes_per_second=rate)))
+    link.send(bytes(4 << 20))
+    assert link.is_blocked == bool(rate)
 
 
 @pytest.mark.parametrize(
