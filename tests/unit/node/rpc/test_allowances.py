@@ -42,7 +42,7 @@ async def call(budget: CpuBudget, client: str, method: str, seconds: float) -> N
 
 async def pay(budget: CpuBudget, client: str) -> None:
     await call(budget, client, "seq_sendTransaction", CHEAP)
-    cpu_budget.credit_payment()
+    cpu_budget.credit_payments(1)
 
 
 async def count_expensive_calls(autojump_clock: MockClock, method: str, addresses: int, *, pays: bool) -> int:
@@ -74,7 +74,7 @@ async def test_flooder_who_pays_before_each_expensive_call_gets_only_what_the_fe
     unpaid = await count_expensive_calls(autojump_clock, method, addresses, pays=False)
     paid = await count_expensive_calls(autojump_clock, method, addresses, pays=True)
     assert SHARE * SECONDS <= unpaid * EXPENSIVE <= 2 * SHARE * SECONDS
-    bought = 0 if method == "eth_call" else (paid + CONNECTIONS) * PAID_SECONDS
+    bought = (paid + CONNECTIONS) * (cpu_budget.BONUS_SECONDS + (0 if method == "eth_call" else PAID_SECONDS))
     assert paid * EXPENSIVE <= (unpaid + 3) * EXPENSIVE + bought
 
 

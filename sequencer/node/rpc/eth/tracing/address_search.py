@@ -23,8 +23,8 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount, read_account
 
-UNITS_PER_SECOND = 500
-"""The units of work that a search can do in a second with a quarter of a core. Reading a block is one unit."""
+UNITS_PER_CPU_SECOND = 2_000
+"""The units of work that a search can do in a second of CPU time. Reading a block is one unit."""
 MAX_UNITS = 25_000
 REPLAY_UNITS = 10
 """The cost of replaying a transaction, apart from its gas."""
@@ -134,7 +134,7 @@ async def _search(chain: EthChain, params: api.SearchParams, numbers: range) -> 
     found = list[list[_Match]]()
     count = 0
     size = 0
-    units_left = min(MAX_UNITS, UNITS_PER_SECOND * limits.max_request_seconds)
+    units_left = min(MAX_UNITS, UNITS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
     ahead: dict[int, EvmBlock] = {}
     try:
         for position, number in enumerate(numbers):
