@@ -224,3 +224,13 @@ def test_A14n_whole_vm_signs_nothing():
     for plugin, count in ((KEY_VALUE, 1), (replace(KEY_VALUE, make_factory=make_factory), 0)):
         gamma = Executor(plugin)
         assert len(gamma.hear(gamma.chain.sign(put(GAMMA, "g")))) == count
+
+
+def test_A14q_largest_bundles_get_a_quarter_of_the_unpaid_runs() -> None:
+    executor = Executor()
+    bundles = [
+        executor.chain.sign(*(make_leg(GAMMA, *[Operation("add", (f"kv/{number}", 1))] * 13) for _ in range(4)))
+        for number in range(MAX_UNORDERED_RUNS // 4 + 1)
+    ]
+    assert MAX_EARLY_WORK - 4 < bundles[0].bundle.work <= MAX_EARLY_WORK
+    assert len(executor.hear(*bundles)) == MAX_UNORDERED_RUNS // 4
