@@ -48,6 +48,14 @@ def test_only_a_complete_period_meets_an_obligation(
         assert (not find_unmet_obligations([obligation], {"start": BATCHED, "steps": steps})) == is_met
 
 
+@pytest.mark.parametrize(("first", "path"), [(0, "the results from $.start to $.steps[1]"), (2, "$.steps[1]")])
+def test_broken_prohibition_shows_the_offending_value_and_its_place(first: int, path: str) -> None:
+    obligation = Obligation(("D3c.2",), first=first, last=2, forbidden=True, pattern={"voting": True})
+    output = {"start": {}, "steps": [{"voting": False}, {"height": 5, "voting": True}]}
+    (difference,) = find_unmet_obligations([obligation], output).values()
+    assert (difference.path, difference.actual) == (path, '$.steps[1] has {"voting": true}')
+
+
 def test_E5d_node_that_requeues_nothing_in_a_new_epoch_fails(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from fnmatch import fnmatchcase
 
 from sequencer.testing.conformance.binding import list_results
-from sequencer.testing.conformance.comparison import Difference
+from sequencer.testing.conformance.comparison import MAX_SHOWN_CHARACTERS, Difference
 from sequencer.testing.conformance.vectors import Json, Obligation
 
 
@@ -15,10 +15,16 @@ def find_unmet_obligations(obligations: Iterable[Obligation], output: Json) -> d
     unmet = {}
     for number, obligation in enumerate(obligations):
         if actual := _describe_breach(obligation, results):
-            path = f"the results {obligation.first} to {obligation.last}, where 0 is the startup"
+            path = _name_result(obligation.first)
+            if obligation.last > obligation.first:
+                path = f"the results from {path} to {_name_result(obligation.last)}"
             expected = f"{'no' if obligation.forbidden else 'a'} result like {json.dumps(obligation.pattern)}"
             unmet[f"obligation {number} ({' '.join(obligation.rules)})"] = Difference(path, expected, actual)
     return unmet
+
+
+def _name_result(number: int) -> str:
+    return f"$.steps[{number - 1}]" if number else "$.start"
 
 
 def _describe_breach(obligation: Obligation, results: list[Json]) -> str | None:
@@ -26,9 +32,13 @@ def _describe_breach(obligation: Obligation, results: list[Json]) -> str | None:
     if len(results) <= obligation.last or not all(isinstance(results[number], dict) for number in numbers):
         return "a missing or malformed result"
     matching = [number for number in numbers if matches(obligation.pattern, results[number])]
-    if obligation.forbidden:
-        return f"result {matching[0]} is like that" if matching else None
-    return None if matching else "no such result"
+    if not obligation.forbidden:
+        return None if matching else "no such result"
+    if not matching:
+        return None
+    result = results[matching[0]]
+    shown = {name: value for name, value in result.items() if name in obligation.pattern} or result
+    return f"{_name_result(matching[0])} has {json.dumps(shown)[:MAX_SHOWN_CHARACTERS]}"
 
 
 def matches(pattern: Json, value: Json) -> bool:

@@ -50,7 +50,7 @@ def format_text(results: list[Result], scopes: Mapping[str, ScopeResult], *, fil
             symptom = (result.handler, *sorted(result.differences)) if result.differences else (result.message,)
             failures[symptom].append(result)
     for first, *others in list(failures.values())[:MAX_FAILURES_SHOWN]:
-        more = f", and {len(others)} more cases" if others else ""
+        more = f", and {len(others)} more case{'s' * (len(others) > 1)}" if others else ""
         yield f"FAILED {first.handler}: {first.name} [{' '.join(first.rules)}]{more}\n{indent(_explain(first), '  ')}\n"
     if len(failures) > MAX_FAILURES_SHOWN:
         yield "Further failures are omitted. Use --json or --junit for all of them, or --handler, --rule or --case.\n"

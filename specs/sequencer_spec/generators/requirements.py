@@ -72,7 +72,9 @@ def read_sections() -> Iterator[Section]:
         for title, body in zip(parts[::2], parts[1::2], strict=True):
             rule, is_rule, _ = title.partition(" · ")
             name = rule if is_rule else path.stem + "#" + re.sub(r"\W+", "-", title.lower()).strip("-")
-            blocks = (" ".join(block.split()) for block in _BLOCK_START.split(body))
+            blocks = (
+                " ".join(block.split()).removeprefix("- ").removeprefix("* ") for block in _BLOCK_START.split(body)
+            )
             musts = [sentence for block in blocks for sentence in _SENTENCE_END.split(block) if "MUST" in sentence]
             yield Section(name, relative, title, {f"{name}.{number}": text for number, text in enumerate(musts, 1)})
 
