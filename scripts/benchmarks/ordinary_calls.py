@@ -11,7 +11,9 @@ account and on separate clients, each of which has its own address. The generato
 request for each transfer, the SDK's two, and those of an Ethereum wallet.
 `latency` offers swaps at a fixed rate through the pipelined sender, through `transact` on one client, and through
 `transact` on many clients. `overload` finds the peak, offers three times as much, and measures the latency afterwards.
-The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted.
+The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted. In these two
+parts, each swap writes a key of its own, so that a higher rate adds no conflicts. Only the last load of `latency` has
+one key for all.
 
 Goodput counts the commits per second from the first to the last. The exit status is 1 if a bundle has not committed,
 unless a node has refused it.
@@ -27,7 +29,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import repeat
+from itertools import cycle, repeat
 from typing import Any, TypeAlias
 
 import trio
@@ -54,6 +56,8 @@ SEPARATE_CLIENTS = 100
 CALLERS = 256
 """The concurrent calls that saturate the network with small bundles."""
 DATA_CALLERS = 16
+SEPARATE_KEYS = 10_000
+"""Uncontended swaps take turns on this many keys, which is far more than can be undecided at once."""
 LIGHT_RATE = 5
 WARM_UP_SECONDS = 3
 OVERLOAD_FACTOR = 3
@@ -74,6 +78,12 @@ def add_transfer(builder: BundleBuilder, payer: Account) -> BundleBuilder:
 
 def add_swap(builder: BundleBuilder, payer: Account) -> BundleBuilder:
     return add_transfer(builder, payer).add_leg("gamma", payer, [operation("transfer", "gold", payer.address, 1)])
+
+
+def add_increments(builder: BundleBuilder, payer: Account, keys: Iterator[int]) -> BundleBuilder:
+    """Add the legs of a swap that writes the next of `keys` on both rollups."""
+    increment = operation("add", f"kv/{next(keys)}", 1)
+    return builder.add_leg("alpha", payer, [increment]).add_leg("gamma", payer, [increment])
 
 
 def add_data(builder: BundleBuilder, payer: Account) -> BundleBuilder:
@@ -301,6 +311,7 @@ class Benchmark:
         self._setup = setup
         self._problems = problems
         self._clients = AsyncExitStack()
+        self._add_uncontended = partial(add_increments, keys=cycle(range(SEPARATE_KEYS)))
 
     async def run(self, part: str) -> list[Row]:
         parts = {
@@ -310,7 +321,7 @@ class Benchmark:
             "overload": self._overload,
         }
         async with self._clients:
-            users = await self._connect(EXECUTOR, add_swap)
+            users = await self._connect(EXECUTOR, self._add_uncontended)
             await users.offer(self._setup.rate, min(WARM_UP_SECONDS, self._setup.seconds))
             return await parts[part]()
 
@@ -392,18 +403,20 @@ class Benchmark:
     async def _compare_latencies(self) -> list[Row]:
         rate = self._setup.rate
         seconds = self._setup.seconds
-        single = await self._connect(EXECUTOR, add_swap)
-        separate = await self._connect(EXECUTOR, add_swap, SEPARATE_CLIENTS)
+        single = await self._connect(EXECUTOR, self._add_uncontended)
+        separate = await self._connect(EXECUTOR, self._add_uncontended, SEPARATE_CLIENTS)
         loads = {
             "The pipelined sender": await single.offer_to_sender(rate, seconds),
             "`transact`": await single.offer(rate, seconds),
             f"`transact` on {SEPARATE_CLIENTS} clients": await separate.offer(rate, seconds),
         }
+        contending = await self._connect(EXECUTOR, partial(add_increments, keys=repeat(0)))
+        loads["`transact`, all on one key"] = await contending.offer(rate, seconds)
         return [outcomes.to_row(name, rate) for name, outcomes in loads.items()]
 
     async def _overload(self) -> list[Row]:
         seconds = self._setup.seconds
-        users = await self._connect(EXECUTOR, add_swap)
+        users = await self._connect(EXECUTOR, self._add_uncontended)
         alone = await users.call_repeatedly(1, seconds / 2)
         before = await users.offer(LIGHT_RATE, seconds / 4)
         peak = await users.call_repeatedly(CALLERS, seconds)
