@@ -23,4 +23,4 @@ The core has four parts, through which a bundle passes in this order:
 Each package's docstring defines the terms that it introduces, beginning with `protocol`. See docs/architecture.md.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
