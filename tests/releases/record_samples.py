@@ -17,6 +17,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer.node.extensions.cargo import build_prover
 from tests.releases.archives import HOST_NAME, find_private_data, pack
 from tests.releases.program import Program
 from tests.releases.recorder.bridge import record_bridge
@@ -88,6 +89,7 @@ def main() -> None:
     parser.add_argument("--same-formats", action="store_true", help="record no samples")
     arguments = parser.parse_args()
     if not arguments.same_formats:
+        build_prover()  # A recorded command that had to compile it would exceed its time limit.
         _hide_host_name()
     os.environ["PATH"] = TOOL_PATH
     with tempfile.TemporaryDirectory() as scratch:
