@@ -102,6 +102,12 @@ def test_default_run_draws_cases_for_supported_handlers_and_says_how_to_shrink_a
     assert result["handlers"]["merkle_list"]["skipped"] == len(unsupported.cases)
 
 
+def test_required_random_cases_of_an_unsupported_handler_fail_like_its_vectors(run: Run) -> None:
+    _, result = run("--require", "core", "--handler", "merkle_list", *COMMAND)
+    assert any("of seed" in failure["name"] for failure in result["failures"])
+    assert len({failure["message"] for failure in result["failures"]}) == 1
+
+
 def test_run_fails_if_the_adapter_supports_no_selected_draw(run: Run) -> None:
     code, result = run("--random", 200, "--rule", "O3", *COMMAND)
     assert (code, result["passed"], result["skipped"]) == (1, 0, 1)
