@@ -103,7 +103,7 @@ def test_default_run_draws_cases_for_supported_handlers_and_says_how_to_shrink_a
 
 
 def test_required_random_cases_of_an_unsupported_handler_fail_like_its_vectors(run: Run) -> None:
-    _, result = run("--require", "core", "--handler", "merkle_list", *COMMAND)
+    _, result = run("--require", "core", "--handler", "thresholds", *COMMAND)
     assert any("of seed" in failure["name"] for failure in result["failures"])
     assert len({failure["message"] for failure in result["failures"]}) == 1
 
