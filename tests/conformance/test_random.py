@@ -102,10 +102,12 @@ def test_default_run_draws_cases_for_supported_handlers_and_says_how_to_shrink_a
     assert result["handlers"]["merkle_list"]["skipped"] == len(unsupported.cases)
 
 
+@pytest.mark.release
 def test_required_random_cases_of_an_unsupported_handler_fail_like_its_vectors(run: Run) -> None:
-    _, result = run("--require", "core", "--handler", "thresholds", *COMMAND)
-    assert any("of seed" in failure["name"] for failure in result["failures"])
-    assert len({failure["message"] for failure in result["failures"]}) == 1
+    _, result = run("--require", "core", *COMMAND)
+    unsupported = [failure for failure in result["failures"] if failure["handler"] == "merkle_list"]
+    assert any("of seed" in failure["name"] for failure in unsupported)
+    assert len({failure["message"] for failure in unsupported}) == 1
 
 
 def test_run_fails_if_the_adapter_supports_no_selected_draw(run: Run) -> None:
