@@ -8,6 +8,7 @@ import pytest
 from sequencer.node.store import chain_view
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.node.store.interface import StoreEffect
+from sequencer.node.store.lineage import GenesisStart
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
 from sequencer.protocol.host.peer_messages import (
@@ -159,6 +160,16 @@ def test_R2d_oversized_block_is_served_with_the_next_headers_up_to_shares_or_the
         store.perform([PersistBlock(replace(block, shares=shares))])
     response = make_blocks_response(store.load_blocks(SyncRequest(1, count)))
     assert response.blocks == tuple(replace(chain.blocks[height - 1], batches=()) for height in heights)
+
+
+def test_R2d_further_headers_end_where_a_recovery_has_taken_over(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(chain_view, "MAX_RESPONSE_BYTES", 10)
+    store = open_store(make_home(tmp_path))
+    store.perform([PersistBlock(block) for block in ChainBuilder().grow(4, payload=bytes(11))])
+    earlier = chain_view.ChainView(store.reader, None, GenesisStart(make_digest(1), height=2, first_epoch=1))
+    assert [block.header.height for block in earlier.load_blocks(SyncRequest(1, 32)).further_headers] == [2]
 
 
 def test_executed_block_round_trips_and_rejects_trailing_bytes() -> None:
