@@ -268,9 +268,10 @@ class FaultController:
 
     async def _kill(self, index: int) -> None:
         child = self._children[index]
-        self._interruptions[child.name] += 1
         child.kill()
         await child.wait()
+        # Until its process has exited, the node is listed as running, so a higher count would look like a restart.
+        self._interruptions[child.name] += 1
         self._remove("pause", child.name)
 
     async def _start(self, index: int) -> None:
