@@ -20,6 +20,8 @@ from sequencer.testing.rpc import CallError, call
 if TYPE_CHECKING:
     from sequencer.testing.messages import MessageRecord
 
+ANSWER_SECONDS = 10.0
+"""How long a node has to answer. An overloaded node takes several seconds, and only its answer explains its lag."""
 STALL_SECONDS = 1.5
 """A chain or a node counts as stalled or lagging after this time, which is three idle blocks by default."""
 _IMPLIED_PROBLEMS = (Problem.STALLED, Problem.STARTING, Problem.CATCHING_UP, Problem.NO_PEERS, Problem.NO_QUORUM)
@@ -126,8 +128,8 @@ def _query(entry: Mapping[str, Any]) -> _Node:
     node = _Node(entry["name"], entry["state"])
     if node.state == "running":
         with suppress(CallError):
-            node.status = call(entry["rpc"], "seq_status")
-            views = call(entry["rpc"], "seq_votes")
+            node.status = call(entry["rpc"], "seq_status", max_seconds=ANSWER_SECONDS)
+            views = call(entry["rpc"], "seq_votes", max_seconds=ANSWER_SECONDS)
             if views and views[-1].get("waiting"):  # A user's own validator may lack the field.
                 node.views = views
     return node

@@ -53,10 +53,12 @@ def test_lost_broadcasts_are_reported_as_missing_votes_of_a_running_validator(mo
     summary, page = stall_without_val1()
     assert '<g class="message">' in page
     for text in (summary, page):
-        assert re.search(r"The nullify vote from val0 in view \d+ has not reached val2, val3", text)
+        # The kind of the missing vote depends on how far the view has come when the checker gives up.
+        lost = re.search(r"The (notarize|nullify) vote from val0 in view \d+ has not reached val2, val3", text)
+        assert lost
         assert re.search(r"Consensus is in view \d+ of epoch 0", text)
         assert "val1 is dead" in text
-        assert re.search(r"val[23], in view [^.]* awaits nullify votes from val0, val1", text)
+        assert re.search(rf"val[23], in view [^.]* awaits {lost[1]} votes from val0, val1", text)
         assert "nullification of view" not in text
 
 
